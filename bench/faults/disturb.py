@@ -15,7 +15,7 @@ from hpack import Encoder
 
 import flaredb
 from flaredb.server.grpc import frames
-from flaredb.txn.terms import WRITTEN_ROWS_MAX
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 from flaredb.wire.pb import kvrpcpb_pb2
 from flaredb.wire.services import TIKV_METHODS
 

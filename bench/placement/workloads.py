@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from flaredb.model.commands import TxnRead, TxnWrite
 from flaredb.tuples import pack
+from flaredb.txn.clauses import Checks, Clauses, ValueCondition
 from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvBatchGet, KvScan, Mutation, Op, Prewrite
-from flaredb.txn.terms import Checks, Terms, ValueCondition
 
 ROWS, TENANTS, WAREHOUSES = 10**8, 200, 12
 ROW_BYTES = 140
@@ -51,7 +51,7 @@ class Transaction(NamedTuple):
         read = [ValueCondition(key, None) for key in sorted(every.difference(here)) if start <= key < end]
         if start <= min(every) and max(every) < end:
             yield (
-                TxnWrite(ConditionalWrite(puts, here[0], 1, 1, try_one_pc=True, terms=Terms(values=read)), size),
+                TxnWrite(ConditionalWrite(puts, here[0], 1, 1, try_one_pc=True, clauses=Clauses(values=read)), size),
                 len(here),
             )
             return

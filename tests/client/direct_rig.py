@@ -115,8 +115,8 @@ class Held:
         self.link, self._real, self._unsent = link, link._poll, []
         link._poll = self
         if self._is_request:
-            self.socket = link.line.socket.dup()
-            link.line._send = lambda data: self._unsent.append(bytes(data)) or len(data)
+            self.socket = link.transport.socket.dup()
+            link.transport._send = lambda data: self._unsent.append(bytes(data)) or len(data)
 
     def poll(self, _timeout_ms):
         if not self.has_begun:

@@ -7,7 +7,7 @@ import pytest
 
 from flaredb.errors import NotSupportedError
 from flaredb.recipes.aio import Cache, Counter, Election, Lock, Queue, RateLimiter, Semaphore
-from flaredb.recipes.aio.line import Line
+from flaredb.recipes.aio.line import LineWait
 from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryDatabase
 from tests.patience import HANG_S
 
@@ -104,7 +104,7 @@ async def test_a_waiter_does_not_poll(db):
 @in_loop
 async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
     await db.put(b"l", b"0" * 32 + b"of version 0.2", ttl=1)
-    await Line(db, b"l", [b"l"], 1)._stand()
+    await LineWait(db, b"l", [b"l"], 1)._stand()
     served = []
     await asyncio.gather(*await line_up(db, [serve(Lock(db, b"l", ttl=LONG_S), name, served) for name in "ab"]))
     assert served == ["a", "b"]
@@ -113,7 +113,7 @@ async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
 @ALL
 @in_loop
 async def test_a_waiter_that_was_passed_gets_its_place_back(db):
-    slow, quick = (Line(db, b"l", [b"l"], LONG_S) for _ in range(2))
+    slow, quick = (LineWait(db, b"l", [b"l"], LONG_S) for _ in range(2))
     slow._ticket = await db.increment(b"l/line/last")
     assert await quick._stand() is None
     assert await slow._stand() is None

@@ -6,7 +6,7 @@ from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.state.attempt import Attempt
 from flaredb.sim.options import Workload
 from flaredb.sim.system.network import Weather
-from flaredb.store import admission, store
+from flaredb.store import intake, store
 from flaredb.store.txn import hot_keys
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn import conditional, decide, prewriting, reads
@@ -63,7 +63,7 @@ CONDITIONAL_MUTANTS = tuple(
 CONDITIONAL_MUTANTS += (
     Mutant(
         "a leader that does not wait for PD",
-        lambda: [(module, "takes_timestamp", lambda _request: False) for module in (admission, store)],
+        lambda: [(module, "takes_timestamp", lambda _request: False) for module in (intake, store)],
         5,
         "was issued before",
         BURSTS,
@@ -71,7 +71,7 @@ CONDITIONAL_MUTANTS += (
     ),
     Mutant(
         "a leader that takes an earlier response of PD",
-        lambda: [(admission, "_needs_new_timestamp", lambda _request: False)],
+        lambda: [(intake, "_needs_new_timestamp", lambda _request: False)],
         20,
         "was issued before",
         BURSTS,

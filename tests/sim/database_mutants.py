@@ -10,7 +10,7 @@ from flaredb.client.core.txn.locking import keepalive
 from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
 from flaredb.txn import checking, reads
-from flaredb.txn.terms import Verdict
+from flaredb.txn.clauses import Verdict
 
 from .mutant import Mutant
 from .shapes import lean, with_clients, with_faults, with_late_syncs

@@ -6,7 +6,7 @@ from msgspec import structs
 
 from flaredb.model.commands import TXN_HISTORY
 from flaredb.sim.options import Workload
-from flaredb.store import admission
+from flaredb.store import intake
 from flaredb.store.index import cleanup
 from flaredb.store.replicas.byte_sample import ByteSample
 from flaredb.store.snapshots import install
@@ -40,7 +40,7 @@ def KEPT(options):
 
 
 def _safe_point_only_in_memory():
-    return [(admission, "stage_safe_point", lambda times, safe_point, _: times.raise_safe_point(safe_point))]
+    return [(intake, "stage_safe_point", lambda times, safe_point, _: times.raise_safe_point(safe_point))]
 
 
 def _snapshot_indexes_history(rows_of_history):

@@ -411,7 +411,7 @@ def _quorum_not_looked_at() -> Patches:
 def _old_route_is_served() -> Patches:
     """A former leader still answers reads of clients whose region cache is out of date."""
     from flaredb.model.commands import BatchGet, Get
-    from flaredb.store import admission, checks
+    from flaredb.store import checks, intake
     from flaredb.store.reads import rounds
 
     true_check, true_round = checks.check, rounds.start_round
@@ -427,7 +427,7 @@ def _old_route_is_served() -> Patches:
             return False
         return true_round(peer, now_ms)
 
-    return [(admission, "check", check), (rounds, "start_round", start_round)]
+    return [(intake, "check", check), (rounds, "start_round", start_round)]
 
 
 def _lease_kept_after_transfer() -> Patches:

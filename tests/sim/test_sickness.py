@@ -9,13 +9,13 @@ from flaredb.sim.options import Sickness
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.system.disk import DiskSpeed
 from flaredb.sim.world import Violation
-from flaredb.store import admission
+from flaredb.store import intake
 from flaredb.store.health import slow_disks, speed
 
 BUGS = {
     "a stalled leader stays": (Sickness.HANGING_DISK, (slow_disks, "_successors", lambda *_: []), "still leads"),
     "a slow leader stays": (Sickness.SLOW_DISK, (speed, "SLOW_AFTER", 1_000), "is sick"),
-    "a former leader keeps writes": (Sickness.DEAF, (admission, "proposal_timeout_ms", lambda *_: 10_000), "no answer"),
+    "a former leader keeps writes": (Sickness.DEAF, (intake, "proposal_timeout_ms", lambda *_: 10_000), "no answer"),
     "responses wait for syncs": (
         Sickness.ALL_DISKS_SLOW,
         (slow_disks, "_respond_during_sync", lambda *_: None),

@@ -18,7 +18,7 @@ STORE = PACKAGE / "store"
 TXN = PACKAGE / "client" / "core" / "txn"
 
 WRITERS = {
-    "admission.py": "arrived_writes busy_counts waiting_requests waiting_write_bytes",
+    "intake.py": "arrived_writes busy_counts waiting_requests waiting_write_bytes",
     "applier.py": "applied_index long_write",
     "hibernation/schedule.py": "is_report_queued",
     "hibernation/sleep.py": "accepted_by ticks wants_hibernate",
@@ -37,7 +37,7 @@ WRITERS = {
     "replication/leadership.py": "eager leader_id transfer_was_running",
     "snapshots/install.py": "install received_snapshot replaced",
     "store.py": "is_closing is_leaving is_started now_ms wall_ms",
-    "txn/admission.py": "txns",
+    "txn/intake.py": "txns",
     "watches/commits.py": "awaiting feeds next_tick_ms next_tidy_ms purged_until_ms regions scanning",
     "watches/applying.py": "gaps spans",
     "watches/gap_times.py": "undated",

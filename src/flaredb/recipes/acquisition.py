@@ -15,7 +15,7 @@ from flaredb.txn.times import physical_ms
 
 
 class LineKeys(NamedTuple):
-    """The keys of a line of waiters; see Line."""
+    """The keys of a line of waiters; see LineWait."""
 
     first: bytes
     last: bytes

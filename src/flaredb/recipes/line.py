@@ -26,7 +26,7 @@ TIMED_PLACES_MAX = 8
 """For so many places the first waiter asks when they expire. With more it notices that when it renews its ticket."""
 
 
-class Line:
+class LineWait:
     """One wait for one of ``places``, the keys of leases.
 
     Keys below ``key``/line/: last, the last ticket given out; wait/TICKET, a waiter, which expires unless renewed;

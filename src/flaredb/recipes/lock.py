@@ -14,7 +14,7 @@ from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
-from flaredb.recipes.line import Line
+from flaredb.recipes.line import LineWait
 from flaredb.recipes.threads import Event, caller_id, is_set_within, whole
 from flaredb.recipes.tokens import least_raw_token
 
@@ -95,7 +95,7 @@ class Lock:
             return token
 
         token, since_s = None, now_s()
-        line = Line(self._db, self._key, [self._key], self._ttl)
+        line = LineWait(self._db, self._key, [self._key], self._ttl)
         try:
             self._callers[lease] = called = Event()
             if not (is_first := next(iter(self._callers.copy())) is lease):

@@ -12,7 +12,7 @@ from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.lease import Lease
-from flaredb.recipes.line import Line
+from flaredb.recipes.line import LineWait
 from flaredb.recipes.threads import Event, whole
 
 
@@ -71,7 +71,7 @@ class Semaphore:
             raise RuntimeError("this object already holds a slot, or waits for one: make an object for each holder")
         self._used_in = pid
         try:
-            self._lease = Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
+            self._lease = LineWait(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
             whole(release_others)
         except BaseException:
             self._lease = None

@@ -23,13 +23,13 @@ class BlockingChannel:
     def __init__(self, address: str, tls: Tls) -> None:
         self._address = address
         self._tls = tls
-        self._line: tuple[socket.socket, Connection] | None = None
+        self._dialled: tuple[socket.socket, Connection] | None = None
 
     def close(self) -> None:
         """End the connection. The next call makes another."""
-        line, self._line = self._line, None
-        if line is not None:
-            line[0].close()
+        dialled, self._dialled = self._dialled, None
+        if dialled is not None:
+            dialled[0].close()
 
     def call(self, method: Method, request: Any, timeout_s: float) -> Any:
         """Send a request, and return the response. Errors: RpcError."""
@@ -57,8 +57,8 @@ class BlockingChannel:
         return method.response.FromString(responses[0])
 
     def _connected(self, due_s: float) -> tuple[socket.socket, Connection]:
-        if self._line is not None:
-            sock, connection = self._line
+        if self._dialled is not None:
+            sock, connection = self._dialled
             sock.settimeout(0)
             with suppress(OSError, ConnectionFault):  # the server may have closed it since the last call
                 try:
@@ -66,7 +66,7 @@ class BlockingChannel:
                         connection.receive(data)
                 except (BlockingIOError, ssl.SSLWantReadError):
                     if not connection.is_draining:
-                        return self._line
+                        return self._dialled
             self.close()
         address, context = Address.parse(self._address), self._tls.grpc_context()
         sock = socket.create_connection(address, max(due_s - time.monotonic(), 0.001))
@@ -74,11 +74,11 @@ class BlockingChannel:
         if context is not None:
             sock = context.wrap_socket(sock, server_hostname=address.host)
         connection = Connection(sock.sendall, lambda: None)
-        self._line = sock, connection
+        self._dialled = sock, connection
         sock.sendall(GREETING)
         while not connection.is_ready:
             _receive(sock, connection, due_s)
-        return self._line
+        return self._dialled
 
 
 def _receive(sock: socket.socket, connection: Connection, due_s: float) -> None:

@@ -24,7 +24,7 @@ from flaredb.rpc.descriptors import close_own, is_own
 from flaredb.rpc.errors import RpcError, received_text
 from flaredb.rpc.kv import BATCH_COMMANDS, BROKEN_NOTE, KvLink, KvLinks, stream_metadata
 from flaredb.rpc.kv_outcomes import decoded, is_refusal, late
-from flaredb.rpc.sockets import Line
+from flaredb.rpc.sockets import SocketTransport
 from flaredb.wire.client_frames import frame_of_one, read_frame
 from flaredb.wire.link_metadata import link_metadata
 from flaredb.wire.load_notes import NOTE_MARKS, split_store_note
@@ -66,20 +66,20 @@ class DirectLink:
         self._downloads = Downloads()
         metadata = stream_metadata(link_metadata(os.urandom(16), 1))  # with the KvLink's token it would replace that
         self._stream = channel.begin(BATCH_COMMANDS, self._messages.append, self._ends.append, metadata=metadata)
-        self.line = channel.release()
+        self.transport = channel.release()
         self._poll = select.poll()
-        self._poll.register(self.line.socket, select.POLLIN)
+        self._poll.register(self.transport.socket, select.POLLIN)
         self.used_ms = self._now_ms()
         self.delay_ms = 0
         """How far the store last said that it is behind."""
 
     def is_open(self, looks: bool) -> bool:
         """Whether a request may be sent. ``looks``: read first what the store has sent since the last one."""
-        if not is_own(self.line.socket):
+        if not is_own(self.transport.socket):
             return False
         if looks and self._poll.poll(0):
-            self.line.read()
-        return not (self._ends or self.line.connection.is_draining)
+            self.transport.read()
+        return not (self._ends or self.transport.connection.is_draining)
 
     def ask(
         self, method: RawMethod, request: bytes, due_ms: int, is_extended: bool, is_wanted: Callable[[], object]
@@ -90,11 +90,11 @@ class DirectLink:
         while not self._ends:
             is_readable = self._poll.poll(CHECK_MS)
             before_ms, now_ms = now_ms, self._now_ms()
-            if now_ms - before_ms > FRESH_MS and not is_own(self.line.socket):
+            if now_ms - before_ms > FRESH_MS and not is_own(self.transport.socket):
                 break
             # A signal handler can take any time, at any point. So only a look after ``now_ms`` may find nothing.
             if is_readable or self._poll.poll(0):
-                self.line.read()
+                self.transport.read()
                 if response := self._response():
                     self.used_ms = now_ms
                     return _outcome(method, response), True
@@ -120,7 +120,7 @@ class DirectLink:
                 try:
                     self.delay_ms, _, data = split_store_note(data)
                 except struct.error:
-                    self.line.close(BROKEN_NOTE)
+                    self.transport.close(BROKEN_NOTE)
                     return None
             elif mark == CHUNK_MARK and len(data) >= CHUNK_HEAD.size:
                 data = self._downloads.take(data)[1] or b""
@@ -154,8 +154,8 @@ class DirectLinks:
     def __init__(self, links: KvLinks, loop: asyncio.AbstractEventLoop) -> None:
         self._links, self._loop = links, loop
         self._idle: dict[int, DirectLink] = {}
-        self._made: dict[int, tuple[ref[DirectLink], Line]] = {}
-        """A thread that is interrupted may lose a link without closing it. Its line is then closed from here."""
+        self._made: dict[int, tuple[ref[DirectLink], SocketTransport]] = {}
+        """A thread that is interrupted may lose a link without closing it. Its transport is then closed from here."""
 
         self._connecting: dict[int, asyncio.Task[None]] = {}
         self._misses: dict[int, tuple[int, int]] = {}
@@ -215,7 +215,7 @@ class DirectLinks:
         finally:
             kept = None  # a traceback must not keep a lost link alive, or the store would get no new one
             if link is not None:
-                close_own(link.line.socket)
+                close_own(link.transport.socket)
 
     def close(self) -> None:
         """Close the links. A thread that is using one closes that itself."""
@@ -254,7 +254,7 @@ class DirectLinks:
             channel.abort()
 
     def _add(self, link: DirectLink) -> None:
-        self._made[link.beside.store_id] = ref(link), link.line
+        self._made[link.beside.store_id] = ref(link), link.transport
         self._idle[link.beside.store_id] = link
         if not self._is_sweeping:
             self._is_sweeping = True
@@ -269,15 +269,15 @@ class DirectLinks:
     def _close_unused(self, idle_ms: int) -> None:
         for store_id, link in self._idle.copy().items():
             if self._links.now_ms() - link.used_ms >= idle_ms and self._idle.pop(store_id, None) is not None:
-                close_own(link.line.socket)
+                close_own(link.transport.socket)
         self._forget_ended()
 
     def _forget_ended(self) -> None:
-        for store_id, (link, line) in list(self._made.items()):
-            if _has_ended(link, line):
+        for store_id, (link, transport) in list(self._made.items()):
+            if _has_ended(link, transport):
                 del self._made[store_id]
-                close_own(line.socket)
+                close_own(transport.socket)
 
 
-def _has_ended(link: ref[DirectLink], line: Line) -> bool:
-    return link() is None or line.socket.fileno() < 0
+def _has_ended(link: ref[DirectLink], transport: SocketTransport) -> bool:
+    return link() is None or transport.socket.fileno() < 0

@@ -44,7 +44,7 @@ class HandshakeFailed(ConnectionError):
 
 
 class _NoLoop:
-    """Stands in for the event loop of a line that has left it. What would wait for the loop is left undone."""
+    """Stands in for the event loop of a transport that has left it. What would wait for the loop is left undone."""
 
     def call_soon(self, *_arguments: object) -> None:
         pass
@@ -52,7 +52,7 @@ class _NoLoop:
     add_writer = remove_reader = remove_writer = call_soon
 
 
-class Line:
+class SocketTransport:
     """One socket and the HTTP/2 connection on it."""
 
     def __init__(self, sock: socket.socket, context: ssl.SSLContext | None, host: str) -> None:
@@ -61,7 +61,7 @@ class Line:
         self.ready: asyncio.Future[OSError | None] = asyncio.get_running_loop().create_future()
         """Gets None when calls can begin, or the reason why they cannot."""
 
-        self.on_closed: Callable[[Line], None] = lambda _line: None
+        self.on_closed: Callable[[SocketTransport], None] = lambda _transport: None
         self.on_handshake: Callable[[], None] = lambda: None
         """Called when TLS is established."""
 
@@ -107,7 +107,7 @@ class Line:
         self._timer.cancel()
         self._loop.remove_reader(self._fd)
         self._loop.remove_writer(self._fd)
-        self._loop, self.on_closed = _NoLoop(), lambda _line: None
+        self._loop, self.on_closed = _NoLoop(), lambda _transport: None
 
     def traffic(self) -> tuple[int, int]:
         """Two counts: one changes when bytes arrive, the other when bytes reach the server's machine."""
@@ -249,7 +249,9 @@ class Line:
             self._timer = self._loop.call_later(PING_TIMEOUT_S if self._has_pinged else PING_AFTER_S / 4, self._check)
 
 
-async def dial(address: str, context: ssl.SSLContext | None, on_progress: Callable[[], None] = lambda: None) -> Line:
+async def dial(
+    address: str, context: ssl.SSLContext | None, on_progress: Callable[[], None] = lambda: None
+) -> SocketTransport:
     """A connection to host:port or unix:PATH that is ready for calls. A name is resolved anew. Errors: OSError.
 
     ``on_progress`` is called after the handshake of TCP, and after that of TLS.
@@ -262,29 +264,29 @@ async def dial(address: str, context: ssl.SSLContext | None, on_progress: Callab
         except OSError as error:
             errors.append(error)
             continue
-        line = Line(sock, context, host)
-        line.on_handshake = on_progress
+        transport = SocketTransport(sock, context, host)
+        transport.on_handshake = on_progress
         on_progress()
-        if (failure := await _failure_of(line)) is None:
-            return line
+        if (failure := await _failure_of(transport)) is None:
+            return transport
         errors.insert(0, failure)
     # A name may also have addresses of a family that this machine lacks: their errors say least.
     raise min(errors, key=lambda error: error.errno in (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENETUNREACH))
 
 
-async def greet(sock: socket.socket) -> Line:
+async def greet(sock: socket.socket) -> SocketTransport:
     """Like ``dial``, on a socket that is connected, and needs no TLS."""
-    line = Line(sock, None, "")
-    if (failure := await _failure_of(line)) is not None:
+    transport = SocketTransport(sock, None, "")
+    if (failure := await _failure_of(transport)) is not None:
         raise failure
-    return line
+    return transport
 
 
-async def _failure_of(line: Line) -> OSError | None:
+async def _failure_of(transport: SocketTransport) -> OSError | None:
     try:
-        return await line.ready
+        return await transport.ready
     except BaseException:
-        line.close("dialling was given up")
+        transport.close("dialling was given up")
         raise
 
 

@@ -24,8 +24,8 @@ from flaredb.sim.world import Patch
 from flaredb.store.config import StoreConfig
 from flaredb.store.reads import lone_get, serving, skipping, survey
 from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.store.reads.engine_view import DELETED_MAX
 from flaredb.store.reads.executor import ReadExecutor
-from flaredb.store.reads.read_view import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import SparseFamily
 from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages

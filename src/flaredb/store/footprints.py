@@ -97,7 +97,7 @@ def _of_txn_write(write: raw.TxnWrite) -> Footprint:
     bounds = latched = range_of(command)
     if isinstance(command, txn.Prewrite):
         lookup = _VERSION
-        if type(command) is txn.ConditionalWrite and command.terms.has_conditions:
+        if type(command) is txn.ConditionalWrite and command.clauses.has_conditions:
             bounds = command.bounds()
     elif isinstance(command, txn.PessimisticLock):
         lookup = _VALUE if command.return_values else _VERSION

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flaredb.store.admission import admit, admit_parked
 from flaredb.store.applier import CompareReached, Outcome
+from flaredb.store.intake import admit, admit_parked
 from flaredb.store.messages import INSTALLED, INSTALLING
 from flaredb.store.ranges.merge import MergeApplied, MergeMarked
 from flaredb.store.ranges.merging import finish_mark, finish_merge

@@ -16,7 +16,7 @@ from flaredb.model.ids import RegionId
 from flaredb.store.health.damage import report_damage
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.read_view import DELETED_MAX, ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.scan_queue import S, ScanQueue
 from flaredb.store.state import StoreState
@@ -168,7 +168,7 @@ class RegionJob(Job, Generic[S]):
 
     def __init__(self, engine: Engine, next_poll_ms: int) -> None:
         self.queue: ScanQueue[S] = ScanQueue()
-        self._view = ReadView(engine, DELETED_MAX)
+        self._view = EngineView(engine, DELETED_MAX)
         self._next_poll_ms = next_poll_ms
         self._purging: tuple[RegionId, str] | None = None
         self._purges = 0

@@ -4,11 +4,11 @@ backfill and cleanup of the index, and the removal of expired rows and old versi
 from __future__ import annotations
 
 from flaredb.model.ids import RegionId
-from flaredb.store.admission import take_request
 from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.index.backfill import Backfill
 from flaredb.store.index.cleanup import Cleanup
+from flaredb.store.intake import take_request
 from flaredb.store.messages import SplitRequested
 from flaredb.store.ranges.split import split_request
 from flaredb.store.ranges.split_check import SplitCheck, outgrown

@@ -6,8 +6,8 @@ from collections.abc import Callable, Generator
 from typing import Any
 
 from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.clauses import RangeCheck, Verdict
 from flaredb.txn.commands import CheckReads, KvBatchGet, KvScan
-from flaredb.txn.terms import RangeCheck, Verdict
 
 Read = Callable[[KvBatchGet | KvScan], Generator[int, None, Any]]
 

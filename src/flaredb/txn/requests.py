@@ -5,6 +5,7 @@ from __future__ import annotations
 from flaredb.model.modify import Action
 from flaredb.model.notation import readable_key
 from flaredb.txn.answers import Abort
+from flaredb.txn.clauses import CHECKED_ROWS_MAX, RANGES_MAX
 from flaredb.txn.commands import (
     MAX_TS,
     PASSED_BY_GC,
@@ -15,7 +16,6 @@ from flaredb.txn.commands import (
     PessimisticLock,
     Prewrite,
 )
-from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX
 
 LOCK_TTL_MS_MAX = 24 * 60 * 60 * 1000
 """Longest time to live of a lock. A client that dies leaves its keys locked for so long."""
@@ -60,14 +60,14 @@ def _check_commit_in_one_step(command: Prewrite) -> Abort | None:
 
 def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort | None:
     """What is wrong with a conditional write."""
-    mutations, terms = command.mutations, command.terms
-    is_plain = not terms.ttls_ms and not terms.changes
+    mutations, clauses = command.mutations, command.clauses
+    is_plain = not clauses.ttls_ms and not clauses.changes
     for at, mutation in enumerate(mutations):
         if is_plain and mutation.op in _CONDITIONAL:
             continue
-        if mutation.op not in _CONDITIONAL or terms.ttls_ms.get(at, 0) < 0:
+        if mutation.op not in _CONDITIONAL or clauses.ttls_ms.get(at, 0) < 0:
             return Abort(f"{UNKNOWN_OPERATION} or ttl for key {readable_key(mutation.key)}")
-        if (change := terms.changes.get(at)) is not None:
+        if (change := clauses.changes.get(at)) is not None:
             if mutation.op == Op.INSERT:
                 return Abort(f"key {readable_key(mutation.key)} cannot be both inserted and changed")
             if change.action not in (None, Action.REMOVE) and mutation.op != Op.PUT:
@@ -75,13 +75,13 @@ def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort
                     f"the change of key {readable_key(mutation.key)} can add data, so its operation must be a put"
                 )
             is_simple = change.expected is None and change.action in (None, Action.INCREMENT)
-            if not is_simple and not terms.wants_result:
+            if not is_simple and not clauses.wants_result:
                 return Abort("a change that can read a long value must be alone, and ask for its result")
-    if terms.wants_result and (len(mutations) > 1 or 0 not in terms.changes or terms.has_conditions):
+    if clauses.wants_result and (len(mutations) > 1 or 0 not in clauses.changes or clauses.has_conditions):
         return Abort("only a single change without conditions has a result")
-    if terms.has_conditions:
-        rows = [len(terms.values), *(scan.rows for scan in terms.ranges)]
-        if min(rows) < 0 or sum(rows) > CHECKED_ROWS_MAX or len(terms.ranges) > RANGES_MAX:
+    if clauses.has_conditions:
+        rows = [len(clauses.values), *(scan.rows for scan in clauses.ranges)]
+        if min(rows) < 0 or sum(rows) > CHECKED_ROWS_MAX or len(clauses.ranges) > RANGES_MAX:
             return Abort(f"conditions can have at most {CHECKED_ROWS_MAX} rows and {RANGES_MAX} ranges")
     return _check_locking(command, mutations, safe_point)
 

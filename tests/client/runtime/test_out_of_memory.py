@@ -20,7 +20,7 @@ PLACES = [
     ("put", SMALL, connection.Stream, "send"),
     ("put", HUGE, connection.Stream, "send"),
     ("put", SMALL, kv, "entry"),
-    ("put", HUGE, sockets.Line, "_send"),
+    ("put", HUGE, sockets.SocketTransport, "_send"),
     ("get", HUGE, connection.Connection, "receive"),
     ("get", HUGE, kv, "read_frame"),
     ("get", SMALL, kv, "decoded"),

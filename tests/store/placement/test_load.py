@@ -19,8 +19,8 @@ from flaredb.store.placement.cuts import find_cuts
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS, REPORTED_MAX
 from flaredb.store.placement.samples import SAMPLES_MAX, Sample, Sampler
+from flaredb.txn.clauses import Clauses, ValueCondition
 from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvGet, Mutation, Op, Prewrite
-from flaredb.txn.terms import Terms, ValueCondition
 from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
 from tests.store.harness import Cluster, put, region
 from tests.store.txn.test_checks import ABSENT
@@ -100,8 +100,10 @@ def test_transfers_between_any_keys_make_a_split_costly():
 def test_a_commit_spans_the_keys_that_it_has_read():
     def copy(rng):
         source, target = key(rng.randrange(20_000)), key(rng.randrange(20_000))
-        terms = Terms(values=[ValueCondition(source, None)])
-        return TxnWrite(ConditionalWrite([Mutation(Op.PUT, target)], target, 1, 1, try_one_pc=True, terms=terms), 30)
+        clauses = Clauses(values=[ValueCondition(source, None)])
+        return TxnWrite(
+            ConditionalWrite([Mutation(Op.PUT, target)], target, 1, 1, try_one_pc=True, clauses=clauses), 30
+        )
 
     (load,) = report(copy).regions
     assert min(load.cuts, key=lambda cut: abs(cut.below - 0.5)).added > 0.7

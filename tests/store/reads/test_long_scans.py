@@ -8,7 +8,7 @@ import pytest
 from flaredb.engine.base import BadBlock, EngineClosed, TooManyDeleted
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.store.reads.read_view import DELETED_MAX, ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.sparse_ranges import SparseRanges
 from flaredb.txn import rows
@@ -56,8 +56,8 @@ def engine(tmp_path):
 
 
 def in_steps(engine, command, between=lambda: None):
-    with closing(ReadView(engine, DELETED_MAX)) as read_view:
-        view = SkippingView(engine, read_view, SparseRanges(), TS, lambda: None)
+    with closing(EngineView(engine, DELETED_MAX)) as engine_view:
+        view = SkippingView(engine, engine_view, SparseRanges(), TS, lambda: None)
         slices = read_slices(command, view)
         while True:
             try:
@@ -65,7 +65,7 @@ def in_steps(engine, command, between=lambda: None):
             except StopIteration as end:
                 return end.value
             view.keep(b"", None)
-            read_view.keep()
+            engine_view.keep()
             between()
 
 

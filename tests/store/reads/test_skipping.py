@@ -10,7 +10,7 @@ from flaredb.engine.rocks_scan import Reader
 from flaredb.model.commands import DATA_CFS, PUT, TXN_LATEST, TxnRead
 from flaredb.store.reads import skipping, sparse_ranges, survey
 from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.read_view import DELETED_MAX, ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.txn import reads
 from flaredb.txn.commands import CollectGarbage, Commit, KvScan, Mutation, Op, Prewrite
@@ -60,19 +60,19 @@ class Table:
 
     def scan(self, command, between=lambda: None):
         """Reads the first chunk in the engine, and the others in a snapshot."""
-        read_view = ReadView(self.engine, DELETED_MAX)
-        view = SkippingView(self.engine, read_view, self.sparse, command.version, lambda: None)
+        engine_view = EngineView(self.engine, DELETED_MAX)
+        view = SkippingView(self.engine, engine_view, self.sparse, command.version, lambda: None)
         slices = reads.read_slices(command, view)
         try:
             while True:
                 next(slices)
                 view.keep(*reads.encoded_bounds(command.start_key, command.end_key, (b"", b"")))
-                read_view.keep()
+                engine_view.keep()
                 between()
         except StopIteration as end:
             return end.value
         finally:
-            read_view.close()
+            engine_view.close()
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import pytest
 from flaredb.engine.memory import MemoryEngine
 from flaredb.engine.rocks import open_rocks
 from flaredb.sim.system.bad_blocks import BadBlocks
-from flaredb.store.reads.read_view import DELETED_MAX, ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.sparse_ranges import SparseRanges
 from flaredb.txn.commands import KvScan
@@ -33,7 +33,7 @@ def fill(engine, count, size=300, old=0):
 
 
 def scan(engine, limit, start=b"", reverse=False):
-    view = SkippingView(engine, ReadView(engine, DELETED_MAX), SparseRanges(), 200, lambda: None)
+    view = SkippingView(engine, EngineView(engine, DELETED_MAX), SparseRanges(), 200, lambda: None)
     return read(KvScan(start, b"", limit, 200, reverse), view).pairs
 
 
@@ -43,7 +43,7 @@ def scan(engine, limit, start=b"", reverse=False):
 )
 def test_only_a_long_scan_over_few_old_versions_iterates(limit, old, reverse, gets):
     pairs = fill(engine := MemoryEngine(), limit, old=old)
-    with patch.object(ReadView, "get", autospec=True, side_effect=ReadView.get) as get:
+    with patch.object(EngineView, "get", autospec=True, side_effect=EngineView.get) as get:
         assert scan(engine, limit, reverse=reverse) == sorted(pairs, reverse=reverse)
     assert get.call_count == gets
 

@@ -6,9 +6,9 @@ import pytest
 from flaredb.model.commands import TxnRead
 from flaredb.model.errors import InvalidRequest
 from flaredb.store.reads.skipping import SkippingView
+from flaredb.txn.clauses import CHECK_ROWS_MAX, Checks, RangeCheck, ValueCondition, Verdict
 from flaredb.txn.commands import MAX_TS, CheckReads, KvScan, ScanParts
 from flaredb.txn.rows import encode_key
-from flaredb.txn.terms import CHECK_ROWS_MAX, Checks, RangeCheck, ValueCondition, Verdict
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.txn_requests import _read_check
 from tests.store.txn.rig import KEY, Rig, prewrite

@@ -7,10 +7,10 @@ import pytest
 from flaredb.model.commands import TxnRead
 from flaredb.model.features import STORE_VERSION
 from flaredb.model.modify import Action
-from flaredb.store.reads.read_view import ReadView
+from flaredb.store.reads.engine_view import EngineView
 from flaredb.txn.answers import Abort, ConflictReason, PrewriteAnswer
+from flaredb.txn.clauses import Change, Clauses, RangeCondition, RowsDigest, ValueCondition
 from flaredb.txn.commands import ConditionalWrite, KvScan, Mutation, Op, PessimisticRollback
-from flaredb.txn.terms import Change, RangeCondition, RowsDigest, Terms, ValueCondition
 from tests.store.txn.rig import KEY, OTHER, Rig, commit, lock, prewrite, write
 
 
@@ -29,20 +29,20 @@ def timestamps(rig, count, spare=50):
     return taken[:count]
 
 
-def conditional(ts, key, value, terms):
-    return write(ConditionalWrite([Mutation(Op.PUT, key, value)], key, ts, 0, try_one_pc=True, terms=terms))
+def conditional(ts, key, value, clauses):
+    return write(ConditionalWrite([Mutation(Op.PUT, key, value)], key, ts, 0, try_one_pc=True, clauses=clauses))
 
 
 def increment(ts):
-    return conditional(ts, KEY, b"1", Terms({0: Change(Action.INCREMENT)}, wants_result=True))
+    return conditional(ts, KEY, b"1", Clauses({0: Change(Action.INCREMENT)}, wants_result=True))
 
 
 def absent(key):
-    return Terms(values=[ValueCondition(key, None)])
+    return Clauses(values=[ValueCondition(key, None)])
 
 
 def empty(key):
-    return Terms(ranges=[RangeCondition(key, key + b"z", False, False, 0, RowsDigest().value())])
+    return Clauses(ranges=[RangeCondition(key, key + b"z", False, False, 0, RowsDigest().value())])
 
 
 def together(rig, commands):
@@ -75,8 +75,8 @@ def test_an_earlier_commit_is_recognised_behind_a_new_write(rig):
 
 def test_one_start_ts_cannot_commit_a_key_twice(rig):
     (ts,) = timestamps(rig, 1)
-    assert rig.do(conditional(ts, OTHER, b"v" * 300, Terms())).one_pc_commit_ts
-    again = conditional(ts, KEY, b"v", Terms({1: Change()}))
+    assert rig.do(conditional(ts, OTHER, b"v" * 300, Clauses())).one_pc_commit_ts
+    again = conditional(ts, KEY, b"v", Clauses({1: Change()}))
     again.command.mutations.append(Mutation(Op.PUT, OTHER, b"w" * 300))
     assert rig.do(again) == PrewriteAnswer()
 
@@ -108,18 +108,18 @@ def test_a_condition_on_a_locked_key_is_declined(rig, condition):
 
 
 @pytest.mark.parametrize(
-    "terms",
+    "clauses",
     [
-        Terms(wants_result=True),
-        Terms({0: Change(expected=(None,))}),
-        Terms({0: Change(Action.APPEND)}),
-        Terms(ttls_ms={0: -1}),
-        Terms(values=[ValueCondition(OTHER, None)] * 257),
-        Terms(ranges=[RangeCondition(b"", b"", False, False, -2, b"")]),
+        Clauses(wants_result=True),
+        Clauses({0: Change(expected=(None,))}),
+        Clauses({0: Change(Action.APPEND)}),
+        Clauses(ttls_ms={0: -1}),
+        Clauses(values=[ValueCondition(OTHER, None)] * 257),
+        Clauses(ranges=[RangeCondition(b"", b"", False, False, -2, b"")]),
     ],
 )
-def test_wrong_terms_are_refused(rig, terms):
-    assert isinstance(rig.do(conditional(*timestamps(rig, 1), KEY, b"v", terms)).errors[0], Abort)
+def test_wrong_terms_are_refused(rig, clauses):
+    assert isinstance(rig.do(conditional(*timestamps(rig, 1), KEY, b"v", clauses)).errors[0], Abort)
     assert rig.read() is None
 
 
@@ -129,17 +129,17 @@ def test_a_condition_skips_deleted_rows_but_none_that_came_back(rig, monkeypatch
     rig.do(write(ConditionalWrite(deletes, deletes[0].key, *timestamps(rig, 1), 0, try_one_pc=True)))
     first, second, third = timestamps(rig, 3)
     assert not rig.do(TxnRead(KvScan(b"task/", b"task/z", 1, first))).pairs
-    terms, passed, scan = empty(b"task/"), [], ReadView.scan
-    terms.ranges[0].reverse = reverse
-    monkeypatch.setattr(ReadView, "scan", lambda *a, **k: (passed.append(row) or row for row in scan(*a, **k)))
-    assert rig.do(conditional(first, KEY, b"v", terms)).one_pc_commit_ts
+    clauses, passed, scan = empty(b"task/"), [], EngineView.scan
+    clauses.ranges[0].reverse = reverse
+    monkeypatch.setattr(EngineView, "scan", lambda *a, **k: (passed.append(row) or row for row in scan(*a, **k)))
+    assert rig.do(conditional(first, KEY, b"v", clauses)).one_pc_commit_ts
     assert len(passed) < 10
 
     assert not rig.do(prewrite(third, b"task/150")).errors
-    assert rig.do(conditional(second, OTHER, b"v", terms)) == PrewriteAnswer()
+    assert rig.do(conditional(second, OTHER, b"v", clauses)) == PrewriteAnswer()
     rig.do(commit(third, rig.take_ts(), b"task/150"))
     assert rig.read(b"task/150")
-    assert rig.do(conditional(second, OTHER, b"v", terms)).errors[0].reason == ConflictReason.RC_CHECK_TS
+    assert rig.do(conditional(second, OTHER, b"v", clauses)).errors[0].reason == ConflictReason.RC_CHECK_TS
 
 
 def patient(asked):
@@ -160,7 +160,7 @@ def test_a_waiting_write_goes_before_older_transactions_that_would_lock_its_key(
 def test_a_write_waits_for_one_holder_only(rig):
     first, second, ts = timestamps(rig, 3)
     rig.do(lock(first, KEY))
-    both = patient(conditional(ts, KEY, b"v", Terms()))
+    both = patient(conditional(ts, KEY, b"v", Clauses()))
     both.command.mutations.append(Mutation(Op.PUT, OTHER, b"v"))
     token = rig.ask(both)
     rig.do(lock(second, OTHER))

@@ -11,8 +11,8 @@ from flaredb.model.modify import Action
 from flaredb.server.fair_queue.work import answer_bytes
 from flaredb.store.state import Clients
 from flaredb.txn import reads, versions
+from flaredb.txn.clauses import Change, Clauses, ValueCondition, mark_of
 from flaredb.txn.commands import BatchRollback, PessimisticRollback
-from flaredb.txn.terms import Change, Terms, ValueCondition, mark_of
 from tests.store.harness import CONFIG
 from tests.store.txn.rig import KEY, OTHER, Rig, commit, lock, prewrite, write
 from tests.store.txn.test_conditional_writes import absent, conditional, timestamps, together
@@ -23,7 +23,7 @@ LIMITS = CONFIG.changed(answer_bytes_max=6 * SIZE, client_answers_bytes_max=4 * 
 
 
 def single(change, operand=b"v"):
-    return lambda ts, key: conditional(ts, key, operand, Terms({0: change}, wants_result=True))
+    return lambda ts, key: conditional(ts, key, operand, Clauses({0: change}, wants_result=True))
 
 
 swap = single(Change(expected=(b"other",)))
@@ -174,7 +174,7 @@ def test_a_value_that_only_a_condition_has_read_is_not_held(rig):
     rig.put(KEYS[1], value=(value := b"x" * 20 * KIB))
     rig.drop = lambda envelope: bool(envelope.message.entries)
     token = rig.ask(
-        conditional(*timestamps(rig, 1), KEYS[0], b"v", Terms(values=[ValueCondition(KEYS[1], mark_of(value))]))
+        conditional(*timestamps(rig, 1), KEYS[0], b"v", Clauses(values=[ValueCondition(KEYS[1], mark_of(value))]))
     )
     rig.run_for(50)
     assert (token in rig.leader.answers, rig.leader.store.value_budget.held_bytes) == (False, 0)

@@ -9,9 +9,9 @@ from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.model.watch import Changes, Watch
 from flaredb.txn import answers as a
 from flaredb.txn import commands as c
+from flaredb.txn.clauses import ValueCondition
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.rows import decode_key
-from flaredb.txn.terms import ValueCondition
 from flaredb.wire import raw_client, requests
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.split_calls import read_split
@@ -220,7 +220,7 @@ TXN_REQUESTS = Routes(
         "ConditionalWrite.primary lock_ttl txn_size try_one_pc use_async_commit secondaries is_retry_request",
     )
     | because(
-        "a conditional write has its terms instead",
+        "a conditional write has its clauses instead",
         "ConditionalWrite.for_update_ts pessimistic_actions for_update_ts_constraints assertion_level",
     )
     | because("it concerns only locks on keys", "LockRange.min_commit_ts return_values check_existence force_lock")

@@ -20,7 +20,7 @@ from flaredb.client.tables.new_rows import guess_new
 from flaredb.client.tables.stored import Row
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.joining import client_of
-from flaredb.txn.terms import WRITTEN_ROWS_MAX
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")
 T = TypeVar("T")

@@ -20,7 +20,7 @@ from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.tables.sync_updates import IndexWrites, RangeUpdates
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.client.views.joining import client_of
-from flaredb.txn.terms import WRITTEN_ROWS_MAX
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")
 T = TypeVar("T")

@@ -28,7 +28,7 @@ _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
 def _running_ttl_ms(command: object) -> int:
     """The shortest ttl of a write that may be committed at a timestamp from before its wait; 0: none."""
     if type(command) is ConditionalWrite:
-        return min(command.terms.ttls_ms.values(), default=0)
+        return min(command.clauses.ttls_ms.values(), default=0)
     if type(command) is not Prewrite or command.max_commit_ts in (0, NO_CHOICE_TS):
         return 0
     sent_ms = physical_ms(command.min_commit_ts)

@@ -17,7 +17,7 @@ from flaredb.client.core.txn.state.own_rows import NO_ROWS
 from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
-from flaredb.txn.terms import mark_of
+from flaredb.txn.clauses import mark_of
 
 
 class Participant(Protocol):

@@ -12,7 +12,7 @@ from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
-from flaredb.recipes.aio.line import Line
+from flaredb.recipes.aio.line import LineWait
 from flaredb.recipes.aio.tasks import Event, caller_id, is_set_within, whole
 from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.errors import LeaseLostError
@@ -95,7 +95,7 @@ class Lock:
             return token
 
         token, since_s = None, now_s()
-        line = Line(self._db, self._key, [self._key], self._ttl)
+        line = LineWait(self._db, self._key, [self._key], self._ttl)
         try:
             self._callers[lease] = called = Event()
             if not (is_first := next(iter(self._callers.copy())) is lease):

@@ -10,7 +10,7 @@ from flaredb.client.database.aio_database import Database
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
-from flaredb.recipes.aio.line import Line
+from flaredb.recipes.aio.line import LineWait
 from flaredb.recipes.aio.tasks import Event, whole
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.errors import LeaseLostError
@@ -71,7 +71,7 @@ class Semaphore:
             raise RuntimeError("this object already holds a slot, or waits for one: make an object for each holder")
         self._used_in = pid
         try:
-            self._lease = await Line(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
+            self._lease = await LineWait(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
             await whole(release_others())
         except BaseException:
             self._lease = None

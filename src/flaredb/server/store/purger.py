@@ -1,7 +1,7 @@
 """Purges deleted rows from the engine in a separate thread, one range after the other.
 
-A scan asks for that when it meets many deleted rows in a row (store/reads/read_view.py). The rows of a deleted range do
-not count, because they cost time only while an older snapshot of the engine keeps them.
+A scan asks for that when it meets many deleted rows in a row (store/reads/engine_view.py). The rows of a deleted range
+do not count, because they cost time only while an older snapshot of the engine keeps them.
 """
 
 from __future__ import annotations

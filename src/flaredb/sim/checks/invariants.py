@@ -21,7 +21,7 @@ from flaredb.raft import check_invariants as check_raft
 from flaredb.sim.checks.owners import Owners
 from flaredb.sim.checks.quorum import QuorumRule
 from flaredb.sim.world import Violation, World
-from flaredb.store.admission import takes_timestamp
+from flaredb.store.intake import takes_timestamp
 from flaredb.store.invariants import check_members, check_peer, check_store
 from flaredb.store.messages import Effect, SendRaft
 from flaredb.store.replicas.peer import Peer

@@ -15,11 +15,11 @@ from contextlib import suppress
 from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, TooManyDeleted
 from flaredb.model.commands import DROP_EXPIRED, EXPIRY, Request, Write
 from flaredb.model.ids import RegionId
-from flaredb.store.admission import take_request
 from flaredb.store.expiry.rows import encode_expiry
 from flaredb.store.health.damage import report_damage
 from flaredb.store.index.change_index import raw_key_of
-from flaredb.store.reads.read_view import DELETED_MAX
+from flaredb.store.intake import take_request
+from flaredb.store.reads.engine_view import DELETED_MAX
 from flaredb.store.scans import Job, Work, has_rows, is_congested
 from flaredb.store.state import StoreState
 

@@ -15,7 +15,7 @@ from flaredb.store.expiry.rows import decode_expiry
 from flaredb.store.health.damage import report_damage
 from flaredb.store.index.change_index import BOUND_BYTES, expiry_row_key, raw_key_of
 from flaredb.store.messages import PurgeRange
-from flaredb.store.reads.read_view import DELETED_MAX, ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.scans import Job, Work
 from flaredb.store.state import StoreState
 from flaredb.txn.change_index import FAR_EXPIRY_MS, is_late_garbage, parse_row_key, period_key
@@ -38,7 +38,7 @@ class Cleanup(Job):
     """The job that does both, on every replica."""
 
     def __init__(self, engine: Engine) -> None:
-        self._view = ReadView(engine, DELETED_MAX)
+        self._view = EngineView(engine, DELETED_MAX)
         self._resume_ms = self._unpaid_rows = 0
         self._retry_ms = RETRY_MS
 

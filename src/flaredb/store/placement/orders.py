@@ -10,10 +10,10 @@ from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.orders import ChangePeers, MergeInto, RegionOrder, SplitPolicy, TransferLeader
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import PeerRole
-from flaredb.store.admission import take_request
 from flaredb.store.health.damage import next_voters
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.hibernation.sleep import wake
+from flaredb.store.intake import take_request
 from flaredb.store.messages import SplitRequested
 from flaredb.store.ranges.merging import begin_merge
 from flaredb.store.ranges.split import split_request

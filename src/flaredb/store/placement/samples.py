@@ -125,7 +125,7 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite) and command.command.try_one_pc:
         spanning_work += work  # it would need a second phase
         if isinstance(command.command, ConditionalWrite):  # also if only its reads were in another region
-            spanned = [*keys, *(start for start, _ in command.command.terms.read_ranges())]
+            spanned = [*keys, *(start for start, _ in command.command.clauses.read_ranges())]
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
     low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(spanned), rng.choice(keys), max(spanned)))
     counted, primary = 0 if isinstance(command, TxnWrite) else rows, None

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from flaredb.model.commands import ReadIndex, Request
 from flaredb.model.errors import NotLeader
-from flaredb.store.admission import await_timestamp, take_request
+from flaredb.store.intake import await_timestamp, take_request
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deciding import can_decide

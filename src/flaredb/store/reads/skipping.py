@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import islice
 
 from flaredb.engine.base import KEY_SIZE_BYTES_MAX, BadBlock, Engine, TooManyDeleted
-from flaredb.store.reads.read_view import DELETED_MAX, ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseFamily, SparseRange, SparseRanges
 from flaredb.store.reads.value_cursor import SCAN_ROWS_MIN, VALUE_BYTES_MAX, ValueCursor
 from flaredb.txn import reads
@@ -35,10 +35,10 @@ class SkippingView(RangesView):
 
     __slots__ = (
         "_engine",
+        "_engine_view",
         "_is_kept",
         "_known",
         "_open",
-        "_read_view",
         "_spans",
         "_sparse",
         "_ts",
@@ -47,12 +47,12 @@ class SkippingView(RangesView):
     )
 
     def __init__(
-        self, engine: Engine, read_view: ReadView, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
+        self, engine: Engine, engine_view: EngineView, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
     ) -> None:
         """``spans`` tells those of the region at present. A row that a tombstone hides counts as deleted."""
         self._spans = spans
         self._engine = engine
-        self._read_view = read_view
+        self._engine_view = engine_view
         self._sparse = sparse
         self._ts = ts
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
@@ -79,10 +79,10 @@ class SkippingView(RangesView):
     def get(self, cf: str, key: bytes) -> bytes | None:
         """See View."""
         if cf != "txn-history":
-            return self._read_view.get(cf, key)
+            return self._engine_view.get(cf, key)
         if self._values is not None and (value := self._values.advance_to(key)) is not None:
             return value
-        value, self._values = self._read_view.get(cf, key), None
+        value, self._values = self._engine_view.get(cf, key), None
         if self._values_due and not self._is_kept and (size_bytes := len(value or b"")) <= VALUE_BYTES_MAX:
             (end, rows), self._values_due = self._values_due, None
             self._values = ValueCursor(self._engine, key + b"\x00", end, rows * size_bytes)
@@ -90,7 +90,7 @@ class SkippingView(RangesView):
 
     def multi_get(self, cf: str, keys: Sequence[bytes]) -> list[bytes | None]:
         """See View."""
-        return self._read_view.multi_get(cf, keys)
+        return self._engine_view.multi_get(cf, keys)
 
     def scan(
         self,
@@ -105,7 +105,7 @@ class SkippingView(RangesView):
         """See View. Errors: TooManyDeleted."""
         family = self._known.get(cf)
         if family is None or limit is None:
-            return self._read_view.scan(cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only)
+            return self._engine_view.scan(cf, start, end, reverse=reverse, limit=limit, keys_only=keys_only)
         rows: Rows = []
         for low, high, known in family.pieces(start, end or _ABOVE_EVERY_KEY, reverse):
             left = limit - len(rows)
@@ -115,7 +115,7 @@ class SkippingView(RangesView):
                 rows += self._explore(cf, family, low, high, reverse, left)
             else:
                 if (found := self._continue(cf, low, high, reverse, left)) is None:
-                    found = list(self._read_view.scan(cf, low, high, reverse=reverse, limit=left))
+                    found = list(self._engine_view.scan(cf, low, high, reverse=reverse, limit=left))
                 if known is None and cf == _LATEST and self._is_sparse(found, self._shown(found)):
                     self._explore_again(*_passed(found, low, high, reverse, left), reverse, left)
                 rows += found
@@ -145,7 +145,7 @@ class SkippingView(RangesView):
         while at < len(keys) and len(rows) < limit:
             some = keys[at : at + limit - len(rows)]
             at += len(some)
-            values = self._read_view.multi_get(cf, some)
+            values = self._engine_view.multi_get(cf, some)
             found = [(key, row) for key, row in zip(some, values, strict=True) if row is not None]
             rows += found
             if self._is_kept:
@@ -234,7 +234,7 @@ class SkippingView(RangesView):
                     rows = list(scan(cf, low, high, limit=limit, deleted_max=deleted_max))
                     if len(rows) < limit:
                         return rows[::-1], has_traces
-        self._read_view.scanned_cf = cf
+        self._engine_view.scanned_cf = cf
         raise TooManyDeleted
 
 

@@ -25,8 +25,8 @@ from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import is_expired, without_expired
 from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.read_view import DELETED_MAX as DELETED_MAX
-from flaredb.store.reads.read_view import ReadView
+from flaredb.store.reads.engine_view import DELETED_MAX as DELETED_MAX
+from flaredb.store.reads.engine_view import EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
@@ -85,13 +85,13 @@ class ReadJob:
         "_empty_ranges",
         "_engine",
         "_wall_ms",
+        "engine_view",
         "has_expired",
         "is_new",
         "is_single_scan",
         "left_bytes",
         "number",
         "peer",
-        "read_view",
         "region",
         "request",
         "result",
@@ -121,7 +121,7 @@ class ReadJob:
         self.peer = peer
         self.region = peer.region
         """As it was when the read began."""
-        self.read_view = ReadView(engine, deleted_max)
+        self.engine_view = EngineView(engine, deleted_max)
         self.has_expired = False
         """True once a row was left out because it had expired."""
         self.is_single_scan = isinstance(request.command, Scan) and not self._wall_ms
@@ -142,7 +142,7 @@ class ReadJob:
     def close(self) -> None:
         """Release the iterator and the snapshot."""
         self.slices.close()
-        self.read_view.close()
+        self.engine_view.close()
 
     def _run(self, command: Command) -> Generator[None, None, Any]:
         if isinstance(command, Checksum):
@@ -171,9 +171,9 @@ class ReadJob:
         view = scanned = None
         if isinstance(asked, KvScan | RangeQuery | ScanLock):
             ts = 0 if isinstance(asked, ScanLock) else judged_at(asked)
-            view = SkippingView(self._engine, self.read_view, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
+            view = SkippingView(self._engine, self.engine_view, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
             scanned = asked.checks.scanned() if isinstance(asked, CheckReads) else (asked.start_key, asked.end_key)
-        slices = read_slices(asked, for_readers(view or self.read_view, self.peer.spans, asked), bounds)
+        slices = read_slices(asked, for_readers(view or self.engine_view, self.peer.spans, asked), bounds)
         while True:
             try:
                 size_bytes = next(slices)
@@ -194,8 +194,8 @@ class ReadJob:
 
     def _scan(self, scan: Scan) -> Generator[None, None, None]:
         start, end = clip(self.region, scan.start, scan.end)
-        read_view, found, row_bytes, unread_bytes = self.read_view, self.rows, self.row_bytes, -1
-        if self._empty_ranges and read_view.reader is self._engine:
+        engine_view, found, row_bytes, unread_bytes = self.engine_view, self.rows, self.row_bytes, -1
+        if self._empty_ranges and engine_view.reader is self._engine:
             start, end = self._empty_ranges.narrow(scan.cf, start, end)
         self.left_bytes -= SCAN_BYTES
         if self.left_bytes <= 0:
@@ -204,7 +204,7 @@ class ReadJob:
             yield from self._scan_live(scan, start, end)
             return
         page_bytes = scan.page_bytes or sys.maxsize
-        for row in read_view.scan(
+        for row in engine_view.scan(
             DATA_CFS[scan.cf], start, end, reverse=scan.reverse, limit=scan.limit, keys_only=scan.keys_only
         ):
             found.append(row)
@@ -225,7 +225,7 @@ class ReadJob:
         """Size of the key's value if the scan returns keys only. The engine reads it from disk all the same, so in each
         slice the first one counts for all.
         """
-        return len(self.read_view.get(DATA_CFS[scan.cf], key) or b"") if scan.keys_only else 0
+        return len(self.engine_view.get(DATA_CFS[scan.cf], key) or b"") if scan.keys_only else 0
 
     def _scan_live(self, scan: Scan, start: bytes, end: bytes) -> Generator[None, None, None]:
         """Read up to ``scan.limit`` rows that have not expired."""
@@ -234,7 +234,7 @@ class ReadJob:
         last = b""
         while left > 0:
             count, unread_bytes = 0, -1
-            for row in self.read_view.scan(
+            for row in self.engine_view.scan(
                 DATA_CFS[0], start, end, reverse=scan.reverse, limit=wanted, keys_only=scan.keys_only
             ):
                 count += 1
@@ -259,7 +259,7 @@ class ReadJob:
 
     def _take_live(self, page: Rows, limit: int) -> int:
         """Add the page's rows that have not expired to the result, at most ``limit``, and empty it."""
-        live = without_expired(self.read_view.reader, page, self._wall_ms)
+        live = without_expired(self.engine_view.reader, page, self._wall_ms)
         self.has_expired |= len(live) < len(page)
         page.clear()
         del live[limit:]
@@ -273,10 +273,10 @@ class ReadJob:
         while at < len(keys):
             some = keys[at : at + count]
             at += count
-            values = self.read_view.reader.multi_get(cf, some)
+            values = self.engine_view.reader.multi_get(cf, some)
             rows = [(key, value) for key, value in zip(some, values, strict=True) if value is not None]
             if self._wall_ms and not command.cf:
-                rows = without_expired(self.read_view.reader, rows, self._wall_ms)
+                rows = without_expired(self.engine_view.reader, rows, self._wall_ms)
             self.rows += rows
             size_bytes = sum([len(key) + len(value) for key, value in rows])
             self.size_bytes += size_bytes
@@ -303,12 +303,12 @@ class ReadJob:
 
     def _checksum(self, command: Checksum) -> Generator[None, None, ChecksumResult]:
         checksum = total_kvs = total_bytes = 0
-        read_view = self.read_view
+        engine_view = self.engine_view
         for range_start, range_end in command.ranges:
             start, end = clip(self.region, range_start, range_end)
             self.left_bytes -= SCAN_BYTES
-            for key, value in read_view.scan(DATA_CFS[0], start, end):
-                if self._wall_ms and is_expired(read_view.reader, key, self._wall_ms):
+            for key, value in engine_view.scan(DATA_CFS[0], start, end):
+                if self._wall_ms and is_expired(engine_view.reader, key, self._wall_ms):
                     self.left_bytes -= GET_BYTES
                     continue
                 checksum ^= crc64_xz(key, value)

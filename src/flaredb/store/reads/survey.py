@@ -13,7 +13,7 @@ from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine, TooManyDeleted
 from flaredb.model.commands import TXN_LATEST
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.read_view import DELETED_MAX
+from flaredb.store.reads.engine_view import DELETED_MAX
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseRange
 from flaredb.store.scans import Job, Work
 from flaredb.store.state import StoreState

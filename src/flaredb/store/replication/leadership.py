@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flaredb.model.errors import NotLeader
 from flaredb.model.ids import StoreId
-from flaredb.store.admission import admit, admit_parked
+from flaredb.store.intake import admit, admit_parked
 from flaredb.store.messages import LEADER_CHANGED
 from flaredb.store.placement.heartbeat import note_return
 from flaredb.store.ranges.split import give_up_split

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from flaredb.raft import StateRole
-from flaredb.store.admission import admit_parked
 from flaredb.store.hibernation.sleep import count_idle
+from flaredb.store.intake import admit_parked
 from flaredb.store.messages import READINESS
 from flaredb.store.placement.heartbeat import pending_peers
 from flaredb.store.replicas.removal import miss_leader

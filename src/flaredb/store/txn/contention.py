@@ -70,9 +70,9 @@ class Contention:
             self.note_wait(command.start_ts, locks[0], now_ms)
             for lock in {lock.start_ts: lock for lock in locks[:0:-1]}.values():
                 self._name_holder(lock)
-        elif type(command) is ConditionalWrite and answer.is_unchanged and 0 in command.terms.changes:
+        elif type(command) is ConditionalWrite and answer.is_unchanged and 0 in command.clauses.changes:
             # A compare-and-swap has not found the value that its caller had read. A put_if_absent has read none.
-            expected = command.terms.changes[0].expected
+            expected = command.clauses.changes[0].expected
             if expected is not None and expected[0] not in (None, answer.result):
                 self.note_conflict(command.primary, now_ms)
 

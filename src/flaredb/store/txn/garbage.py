@@ -24,8 +24,8 @@ from flaredb.engine.base import CF_META, BadBlock, Engine, TooManyDeleted
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Request, TxnWrite
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX
-from flaredb.store.admission import take_request
 from flaredb.store.hibernation.hibernated import Hibernated
+from flaredb.store.intake import take_request
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.scan_queue import Scan
 from flaredb.store.scans import RegionJob, Work, is_congested

@@ -59,7 +59,7 @@ def decide_successors(
 
 def _can_follow(pending: Pending) -> bool:
     command = pending.command
-    return type(command) is ConditionalWrite and len(pending.keys) == 1 and not command.terms.has_conditions
+    return type(command) is ConditionalWrite and len(pending.keys) == 1 and not command.clauses.has_conditions
 
 
 def _writers_since(rows: View, encoded: bytes, ts: int) -> set[int]:

@@ -6,7 +6,7 @@ from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Operation, Request, TxnDelete, TxnWrite
 from flaredb.model.errors import StaleCommand
 from flaredb.model.region import Region
-from flaredb.store.reads.read_view import ReadView
+from flaredb.store.reads.engine_view import EngineView
 from flaredb.store.reads.slices import DELETED_MAX
 from flaredb.store.state import StoreState
 from flaredb.store.txn.latches import Pending
@@ -50,7 +50,7 @@ def rows_to_keep(store: StoreState, txns: RegionTxns, request: Request) -> list[
     if txns.end_search(search):
         return restore_evidence(search.evidence(store.engine), store.read_times.safe_point)
     try:
-        evidence = all_evidence(ReadView(store.engine, DELETED_MAX), command.start, command.end)
+        evidence = all_evidence(EngineView(store.engine, DELETED_MAX), command.start, command.end)
     except TooManyDeleted:
         evidence = None
     # Locks that come later stay, without their values: waiting for a moment without any could take for ever.

@@ -16,8 +16,8 @@ from flaredb.model.errors import ServerIsBusy
 from flaredb.store.config import BUSY_BACKOFF_MS
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
-from flaredb.store.txn.admission import answer_as_read, txns_of
 from flaredb.store.txn.deadlocks import wait_begins, wait_ran_out, waits_ended
+from flaredb.store.txn.intake import answer_as_read, txns_of
 from flaredb.store.txn.latches import Pending, WaitReason
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer

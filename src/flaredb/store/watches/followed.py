@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import count
 
 from flaredb.model.ids import RegionId
-from flaredb.store.reads.read_view import ReadView
+from flaredb.store.reads.engine_view import EngineView
 from flaredb.store.watches.feeds import RegionFeeds
 
 
@@ -24,7 +24,7 @@ class Followed:
         "view",
     )
 
-    def __init__(self, view: ReadView, first_stamp: int) -> None:
+    def __init__(self, view: EngineView, first_stamp: int) -> None:
         self.view = view
         """The rows as they are, for scans that stop at too many deleted ones."""
         self.regions: dict[RegionId, RegionFeeds] = {}

@@ -64,7 +64,7 @@ def need_of(command: Write | LongWrite | TxnWrite) -> Need:
         return Need.ENDS if all(map(_deletes, command.operations)) else Need.GROWS
     if isinstance(command, LongWrite):
         return Need.ENDS if command.is_deletion else Need.GROWS
-    if isinstance(command.command, ConditionalWrite) and command.command.terms.cancels:
+    if isinstance(command.command, ConditionalWrite) and command.command.clauses.cancels:
         return Need.ENDS
     if isinstance(command.command, Prewrite):
         puts = any(each.op in (Op.PUT, Op.INSERT) for each in command.command.mutations)

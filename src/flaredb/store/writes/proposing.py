@@ -7,8 +7,8 @@ since the write was checked. In that case it is checked again (checks.py); it ha
 from __future__ import annotations
 
 from flaredb.model.errors import StaleCommand
-from flaredb.store.admission import admit, await_clock, await_region
 from flaredb.store.expiry.timekeeping import depends_on_time
+from flaredb.store.intake import admit, await_clock, await_region
 from flaredb.store.ranges.merging import continue_merges
 from flaredb.store.reads import follower_reads, rounds
 from flaredb.store.replicas.peer import Peer

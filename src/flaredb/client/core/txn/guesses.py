@@ -23,7 +23,7 @@ from flaredb.client.core.txn.state.key_ranges import Range
 from flaredb.client.core.txn.state.read_view import Changes
 from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.model.features import Feature
-from flaredb.txn.terms import CHECKED_ROWS_MAX
+from flaredb.txn.clauses import CHECKED_ROWS_MAX
 
 
 class Guess(Struct):

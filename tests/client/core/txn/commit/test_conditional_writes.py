@@ -13,8 +13,8 @@ from flaredb.recipes import Queue
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory_txn import MemoryTransactions
 from flaredb.txn.answers import Abort, PrewriteAnswer
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 from flaredb.txn.commands import ConditionalWrite
-from flaredb.txn.terms import WRITTEN_ROWS_MAX
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.test_plans import Interrupted
 

@@ -5,8 +5,8 @@ import pytest
 from flaredb.client.core.steps import Background
 from flaredb.model.outcomes import Rejected
 from flaredb.testing import MemoryDatabase
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 from flaredb.txn.commands import Commit, ScanLock
-from flaredb.txn.terms import WRITTEN_ROWS_MAX
 from tests.client.core.txn.test_plans import Interrupted
 
 KEYS = [b"%04d" % number for number in range(WRITTEN_ROWS_MAX + 1)]

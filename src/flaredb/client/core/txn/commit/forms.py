@@ -28,7 +28,7 @@ from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.model.features import Feature
 from flaredb.model.limits import MIB
 from flaredb.model.timestamps import LOGICAL_BITS
-from flaredb.txn.terms import CHECKED_ROWS_MAX, RANGES_MAX, WRITTEN_ROWS_MAX
+from flaredb.txn.clauses import CHECKED_ROWS_MAX, RANGES_MAX, WRITTEN_ROWS_MAX
 from flaredb.txn.times import upload_ms
 
 LARGE_BYTES = MIB

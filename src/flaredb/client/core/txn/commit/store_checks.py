@@ -28,8 +28,8 @@ from flaredb.model.features import Feature
 from flaredb.model.limits import KIB, MIB
 from flaredb.model.region import Region
 from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.clauses import CHECK_ROWS_MAX, ROW_OVERHEAD_BYTES, Checks, RangeCheck, ValueCondition, Verdict
 from flaredb.txn.commands import CheckReads
-from flaredb.txn.terms import CHECK_ROWS_MAX, ROW_OVERHEAD_BYTES, Checks, RangeCheck, ValueCondition, Verdict
 
 SENT_BYTES_MAX = 256 * KIB
 READ_BYTES_MAX = 4 * MIB

@@ -20,8 +20,8 @@ from flaredb.client.core.txn.state.key_errors import AGAIN
 from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.client.core.txn.state.read_view import ReadView, SeenTxns
 from flaredb.client.core.txn.state.transaction import TxnState
+from flaredb.txn.clauses import RowsDigest, ValueCondition, mark_of
 from flaredb.txn.commands import Mutation, Op
-from flaredb.txn.terms import RowsDigest, ValueCondition, mark_of
 
 
 def needs_validation(txn: TxnState, locked: Container[bytes], assured: Container[bytes] = ()) -> bool:

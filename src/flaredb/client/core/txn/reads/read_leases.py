@@ -44,9 +44,9 @@ from flaredb.client.core.txn.shared.leased_keys import KnownValue, ReadLease
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.txn.answers import GetAnswer, Locked, LockInfo
+from flaredb.txn.clauses import mark_of
 from flaredb.txn.commands import ASKS_LEASE, WANTS_LEASE, KvGet, Op
 from flaredb.txn.read_leases import LEASE_MS, OFFER_MS, PRIMARY_SUFFIX, last_ts_of, lease_request
-from flaredb.txn.terms import mark_of
 from flaredb.txn.times import physical_ms
 
 USES_PER_S_MIN = 2

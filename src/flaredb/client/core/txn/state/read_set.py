@@ -14,7 +14,7 @@ from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges, Range
 from flaredb.client.core.txn.state.own_rows import NO_ROWS, OwnKeys, OwnRows
 from flaredb.client.core.txn.state.read_view import Changes
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.txn.terms import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
+from flaredb.txn.clauses import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
 
 
 class ReadPage(Struct, frozen=True):

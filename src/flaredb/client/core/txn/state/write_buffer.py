@@ -13,8 +13,8 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.state.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.state.read_view import Changes, Expiry
+from flaredb.txn.clauses import Change
 from flaredb.txn.commands import Mutation
-from flaredb.txn.terms import Change
 
 PAIR_OVERHEAD_BYTES = 64
 COUNTER_BYTES = 20

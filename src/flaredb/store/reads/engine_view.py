@@ -11,7 +11,7 @@ DELETED_MAX = 16_384
 """How many deleted rows a scan may skip in a row, which takes one or two milliseconds."""
 
 
-class ReadView:
+class EngineView:
     """The engine's state when a read began: the engine itself within that step, a snapshot afterwards."""
 
     __slots__ = ("_engine", "_snapshot", "deleted_max", "scanned_cf")

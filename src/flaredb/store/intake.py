@@ -36,7 +36,7 @@ from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.conf_change import propose_change
 from flaredb.store.state import StoreState, undetermined
-from flaredb.store.txn.admission import collect_deletion, collect_txn
+from flaredb.store.txn.intake import collect_deletion, collect_txn
 from flaredb.store.txn.latches import WaitReason
 from flaredb.store.txn.pd_time import WRITE_WAIT_MS
 from flaredb.store.txn.safe_point import stage_safe_point

@@ -129,7 +129,7 @@ class Checks(Struct, array_like=True, forbid_unknown_fields=True):
 
     def read_ranges(self) -> list[tuple[bytes, bytes]]:
         """What the conditions read, with each key as a range."""
-        return Terms(values=self.values, ranges=list(self.ranges)).read_ranges()
+        return Clauses(values=self.values, ranges=list(self.ranges)).read_ranges()
 
     def bounds(self) -> tuple[bytes, bytes]:
         """The smallest range with all of that. Pre: there is a condition."""
@@ -168,7 +168,7 @@ class Change(Struct, array_like=True, forbid_unknown_fields=True, frozen=True):
         return self.action is not None or self.expected is not None
 
 
-class Terms(Struct, array_like=True, forbid_unknown_fields=True):
+class Clauses(Struct, array_like=True, forbid_unknown_fields=True):
     """The keys of ``changes`` and ``ttls_ms`` are positions of mutations. A ttl counts from the commit."""
 
     changes: dict[int, Change] = {}
