@@ -1,4 +1,13 @@
-"""The space on a server's disk, and the reserve that writes of users must leave free (docs/adr/0065)."""
+"""The space on a server's disk, and the reserve that writes of users must leave free (docs/adr/0065).
+
+The rule: as a disk fills, what needs space stops before what frees it. It passes the thresholds in this order, whose
+sizes engine/rocks_space.py computes:
+
+1. ``available_bytes`` below twice ``reserve_bytes``: the disk is short, and space is freed in a hurry.
+2. ``available_bytes`` below ``reserve_bytes``: the disk is full, and writes that make data grow are refused.
+3. ``room_bytes`` below ``floor_bytes``: a follower stays behind, if its region can do without it.
+4. ``room_bytes`` below ``last_bytes``: no transaction may begin to delete, but those that have begun may end.
+"""
 
 from __future__ import annotations
 

@@ -136,11 +136,21 @@ def _stores_beside(stores: list[Store], drained: Machine) -> list[int]:
 
 
 def _stores_by_kernel(earlier: list[Store], stores: list[Store], drained: Machine) -> tuple[list[int], list[int]]:
-    """The remaining stores that share the machine's kernel and host name, and its other namesakes that may run there.
+    """Of the stores outside the drain: those that run on the machine, and those that may.
 
-    A chosen label outranks the kernel. So do addresses if the whole cluster has one kernel, as in a trial. A reboot
-    changes the boot id, so two kernels are two machines only if both have sent heartbeats during the drain.
-    ``earlier`` is from its beginning: a new leader of PD does not know the kernels of removed stores.
+    A store's kernel is its boot id with its host name. The machine's kernels are those of its stores whose label host
+    nobody has chosen. For each store the first case counts:
+
+    | case                                                       | result | why                                      |
+    |------------------------------------------------------------|--------|------------------------------------------|
+    | all stores outside have the machine's only kernel          |        | a trial, where addresses name machines   |
+    | it has a kernel of the machine, and no chosen label        | runs   | a chosen label would outrank the kernel  |
+    | its label is the machine's, or differs before the "@"      |        | _stores_beside judges it                 |
+    | the machine has a kernel, and both have sent heartbeats    |        | two kernels at once are two machines     |
+    | any other: a namesake, such as db@10.0.0.2 for db@10.0.0.1 | may    | a reboot changes the boot id             |
+
+    Heartbeats count if they came during the drain, with an unchanged boot id. ``earlier`` is from its beginning: a new
+    leader of PD does not know the kernels of removed stores.
     """
     names = {each.id: label_value(each.labels.items(), HOST_LABEL).partition("@")[0] for each in (*earlier, *stores)}
     known = [each for each in (*earlier, *stores) if each.boot_id]
@@ -154,13 +164,14 @@ def _stores_by_kernel(earlier: list[Store], stores: list[Store], drained: Machin
     heard_at_s = {(each.id, each.boot_id): each.heard_at_s + _JITTER_S for each in earlier if each.boot_id}
     running = {each.id for each in stores if each.heard_at_s > heard_at_s.get((each.id, each.boot_id), math.inf)}
     settled = sharing | running if own and running.intersection(drained["stores"]) else sharing
-    return [each.id for each in left if each.id in sharing], [
+    namesakes = [
         each.id
         for each in left
         if names[each.id] == drained["host"].partition("@")[0]
         and label_value(each.labels.items(), HOST_LABEL) != drained["host"]
         and each.id not in settled
     ]
+    return [each.id for each in left if each.id in sharing], namesakes
 
 
 def _keep_running(name: str, store_ids: Collection[int]) -> str:

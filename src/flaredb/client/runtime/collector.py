@@ -1,4 +1,11 @@
-"""Python's garbage collector runs finalizers in the thread that allocates the object which makes it due (ADR 54)."""
+"""Keeps a program's finalizers from holding up the I/O thread of a synchronous client (ADR 54).
+
+Python's garbage collector runs finalizers in the thread whose allocation makes a collection due. That would usually be
+the I/O thread, where a ``__del__`` that is slow, or that calls the client, holds up all calls. Two modules need this:
+
+- io_thread.py lets each caller run ``collect_if_due_within``, so that most collections happen on the caller's thread.
+- runner.py reads ``collecting``. If the I/O thread is inside a collection all the same, a call goes to a fallback.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,15 @@
-"""Notices that requests for timestamps queue up at PD, and chooses the stores that combine them (ADR 79)."""
+"""Notices that requests for timestamps queue up at PD, and chooses the stores that combine them (ADR 79).
+
+The rule: PD names proxies only while requests keep waiting longer for it than the detour through a store would take.
+Each round of the event loop is judged by its number of requests, in this order:
+
+1. It is crowded with QUEUE_MIN requests, or with FULL_QUEUE_MIN while PD uses FULL_USAGE of its core.
+2. A crowded round adds its requests to an excess, and any other round takes its own away.
+3. Once the excess reaches EXCESS_MAX, which takes at least ROUNDS_MIN rounds, PD names proxies for CROWDED_MS.
+
+The proxies are the healthy stores within DETOUR_US_MAX of the nearest, in turn. Those with a saturated CPU are left
+out, unless they are the majority.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,18 @@
 """Lists at one timestamp: each region merges its ranges of entries, and follows them to the rows that it has (ADR 111).
 
+Take the first 3 posts of ann and bob, by an index on (author, time). Keys are simplified, and posts are in "row/":
+
+    range with the head "ann/":   ann/1 -> p7    ann/4 -> p2    ann/6 -> p5
+    range with the head "bob/":   bob/2 -> p9    bob/5 -> p3
+
+- An **entry** is a pair in one of the ranges, such as ann/1 -> p7. Its value names a row, here row/p7.
+- A **head** is what all keys of a range begin with. The rest of the keys orders the list: ann/1, bob/2, ann/4.
+- An entry is **followed** if its row is read too. A page follows its own entries, but not those before its offset.
+- The **stops** are the entries at which a store has left each range. It passes one entry less than the limit, so it
+  answers with ann/1 and bob/2, and then with the stops ann/4 and bob/5. The first stop completes the list. Up to its
+  stop each range is known, so it can be cached, or merged with those of other regions. One without a stop has ended.
+- The **extra key** is read in the same request if it lies in the region. A table asks for its definition that way.
+
 A list only saves requests. What it cannot tell, because of a lock or an older store for example, its caller
 reads by plain scans and gets.
 """
