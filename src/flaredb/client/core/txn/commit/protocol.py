@@ -152,7 +152,7 @@ class _Job(Struct):
         return [(key, mutation.value) for key, mutation in self.mutations.items()]
 
 
-def run_phases(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline: Deadline) -> Plan[None]:
+def prewrite_and_commit(core: TxnCore, txn: TxnState, has_timestamp: bool, deadline: Deadline) -> Plan[None]:
     """Commit the transaction's attempt. ``has_timestamp``: it has taken one since the commit began.
 
     Errors: ClientError. The attempt then says whether it is committed nevertheless, or may be.
