@@ -1,25 +1,13 @@
-"""The parts of a scan are checked before a store reads them."""
+"""Clients of 0.8 send parts with a scan. They scan each part by itself if the response is that of a plain scan."""
 
-import pytest
-
+from flaredb.txn.commands import KvScan
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
-from flaredb.wire.txn_requests import InvalidRequest, _read_parts
+from flaredb.wire.requests import RequestRules
+from flaredb.wire.txn_calls import DATA_CALLS
 
 
-@pytest.mark.parametrize(
-    "fields",
-    [
-        {"parts": [b"a"]},
-        {"parts": [b"b", b"a"]},
-        {"parts": [b"a", b"c", b"b", b"d"]},
-        {"parts": [b"", b"a"]},
-        {"parts": [b"a"] * 514},
-        {"limit": 257},
-        {"tally": 1, "key_only": True},
-    ],
-)
-def test_wrong_parts_are_refused(fields):
-    usual = {"start_key": b"a", "end_key": b"z", "limit": 256, "version": 1, "parts": [b"a", b"b", b"b", b"c"]}
-    assert _read_parts(pb.ScanRequest(**usual), b"a", b"z").parts == ((b"a", b"b"), (b"b", b"c"))
-    with pytest.raises(InvalidRequest, match="parts"):
-        _read_parts(pb.ScanRequest(**usual | fields), b"a", b"z")
+def test_a_scan_with_parts_is_a_plain_scan_of_its_whole_range():
+    sent = pb.ScanRequest(start_key=b"a", end_key=b"z", limit=2, version=1, parts=[b"a", b"b", b"y", b"z"])
+    call = DATA_CALLS["KvScan"]
+    read = call.read(call.request.FromString(sent.SerializeToString()), RequestRules())
+    assert read.command == KvScan(b"a", b"z", 2, 1)

@@ -123,5 +123,4 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),
     txn.CountKeys: lambda c: Footprint(TALLY, (c.start_key,), 1, True),
     txn.EstimateSize: lambda c: Footprint(TALLY, (c.start_key,), c.scans, True),
-    txn.ScanParts: lambda c: Footprint(SCAN, (c.start_key,), c.limit * len(c.parts), True),
 }

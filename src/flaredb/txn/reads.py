@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
 from functools import partial
@@ -43,7 +42,6 @@ from flaredb.txn.commands import (
     RangeQuery,
     ReadCommand,
     ScanLock,
-    ScanParts,
     VersionRead,
 )
 from flaredb.txn.estimates import estimate
@@ -184,10 +182,8 @@ def _query(command: RangeQuery, view: View, region: _Bounds) -> Generator[int, N
     if isinstance(command, EstimateSize):
         bounds = encoded_bounds(command.start_key, command.end_key, region)
         return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.scans)))
-    if isinstance(command, CheckReads):
-        return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
-    assert isinstance(command, ScanParts), command
-    return (yield from _scan_parts(command, view, region))
+    assert isinstance(command, CheckReads), command
+    return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
 
 
 def _extra_value(scan: KvScan | ListEntries, view: View, region: _Bounds) -> bytes | None:
@@ -345,12 +341,9 @@ def _batch_get(command: KvBatchGet, view: View, answer: PairsAnswer) -> Iterator
         yield from _add_pairs(command, view, keys, encoded_keys, rows, locked, answer)
 
 
-def _scan(
-    command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wanted: int, least: int = 0
-) -> Iterator[int]:
-    """``least``: the rows of the first chunk if fewer are wanted, in place of CHUNK_ROWS_MIN."""
+def _scan(command: KvScan, view: View, region: _Bounds, answer: PairsAnswer, wanted: int) -> Iterator[int]:
     start, end = encoded_bounds(command.start_key, command.end_key, region)
-    least, passed = least or CHUNK_ROWS_MIN, 0
+    least, passed = CHUNK_ROWS_MIN, 0
     while len(answer.pairs) < wanted and (end is None or start < end):
         if command.may_stop and passed - len(answer.pairs) >= COUNT_ROWS:
             answer.rest = plain_key_from(end if command.reverse and end is not None else start)
@@ -389,26 +382,6 @@ def _may_have_locks(view: View, ranges: list[Rest]) -> list[bool]:
         if len(keys) < SHARED_LOCKS_MAX:
             return [bisect_left(keys, start) < bisect_left(keys, end) for start, end in ranges]
     return [True] * len(ranges)
-
-
-def _scan_parts(command: ScanParts, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
-    """Stop before the first part that cannot be answered in full. Its client then scans it alone."""
-    (start, end), counts = encoded_bounds(command.start_key, command.end_key, region), []
-    answer, room_bytes = PairsAnswer([]), command.page_bytes or sys.maxsize
-    whole = command.scan(b"", b"", command.limit, reverse=command.reverse, key_only=command.key_only)
-    whole.may_stop = True
-    for low, high in command.parts:
-        bounds, found = (encode_key(low), encode_key(high)), PairsAnswer([])
-        if bounds[0] < start or (end is not None and bounds[1] > end):
-            break
-        yield from _page(_scan(whole, view, bounds, found, command.limit, least=1), found, command.limit, room_bytes)
-        if (room_bytes := room_bytes - size_of_rows(found.pairs)) <= 0 or found.rest is not None:
-            break
-        answer.pairs += found.pairs
-        answer.expiries |= found.expiries
-        counts.append(len(found.pairs))
-    answer.part_rows = tuple(counts)
-    return answer
 
 
 def _count(count: CountKeys, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:

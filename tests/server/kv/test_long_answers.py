@@ -64,10 +64,6 @@ def test_many_rows_keep_the_key_at_which_their_scan_has_stopped():
     assert long_rows(PairsAnswer(list(MANY), rest=b"z")) is None
 
 
-def test_many_rows_keep_the_counts_of_their_parts():
-    assert long_rows(PairsAnswer(list(MANY), part_rows=(len(MANY),))) is None
-
-
 @pytest.mark.parametrize("last_part", [1, 15, 16, PACKED_ROWS_AT_ONCE])
 @pytest.mark.parametrize(
     ("encode", "response"),

@@ -7,7 +7,7 @@ from flaredb.model.commands import TxnRead
 from flaredb.model.errors import InvalidRequest
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.txn.clauses import CHECK_ROWS_MAX, Checks, RangeCheck, ValueCondition, Verdict
-from flaredb.txn.commands import MAX_TS, CheckReads, KvScan, ScanParts
+from flaredb.txn.commands import MAX_TS, CheckReads, KvScan
 from flaredb.txn.rows import encode_key
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.txn_requests import _read_check
@@ -38,23 +38,6 @@ def test_they_wait_for_a_commit_that_has_its_timestamp():
     assert 0 < rig.answered(written).one_pc_commit_ts <= ts
     assert list(rig.answered(checked).verdicts) == [Verdict.CHANGED]
     assert rig.answered(scanned).extra_value == b"v"
-
-
-@pytest.mark.parametrize(
-    ("end", "page_bytes", "counts"), [(b"z", 0, (2, 0, 1, 1)), (b"c5", 0, (2, 0)), (b"z", 15, (2, 0)), (b"z", 1, ())]
-)
-def test_a_scan_answers_only_whole_parts_within_its_range(end, page_bytes, counts):
-    rig = Rig()
-    for key in (b"a1", b"a2", b"a3", b"between", b"c1"):
-        rig.put(key, value=b"four")
-    rig.do(prewrite(rig.take_ts(), b"d1"))
-    parts = ((b"a", b"b"), (b"b1", b"b2"), (b"c", b"d"), (b"d", b"e"))
-    answer = rig.do(
-        TxnRead(ScanParts(b"a", end, rig.take_ts(), limit=2, reverse=True, page_bytes=page_bytes, parts=parts))
-    )
-    assert answer.part_rows == counts
-    found = [(key, value == b"four") for key, value in answer.pairs]
-    assert found == [(b"a3", True), (b"a2", True), (b"c1", True), (b"d1", False)][: sum(counts)]
 
 
 def test_a_later_commit_comes_after_the_check():

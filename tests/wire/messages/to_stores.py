@@ -154,20 +154,6 @@ def _delete_range(command):
     return c.DeleteRange(decode_key(arrived.start), decode_key(arrived.end))
 
 
-def _scan_parts(scan):
-    """As a client of 0.8 sends it."""
-    method, request = encode_txn_request(
-        c.KvScan(
-            *(scan.start_key, scan.end_key, scan.limit, scan.version, scan.reverse, scan.key_only),
-            *(0, scan.resolved_locks, scan.committed_locks, scan.isolation),
-            page_bytes=scan.page_bytes,
-        ),
-        CONTEXT,
-    )
-    parts = pb.ScanRequest(parts=[bound for part in scan.parts for bound in part])
-    return _read(method, request + parts.SerializeToString()).command
-
-
 def _with_bounds(query, bounds, **fields):
     return changed(query, start_key=bounds[0], end_key=bounds[1], **fields)
 
@@ -191,7 +177,6 @@ TXN_REQUESTS = Routes(
     {
         **dict.fromkeys((*_COMMANDS, ReadCommits, AwaitCommits), _txn),
         c.DeleteRange: _delete_range,
-        c.ScanParts: _scan_parts,
         raw.TxnRead: _wrapped,
         raw.TxnWrite: _wrapped,
     },
@@ -243,7 +228,6 @@ TXN_REQUESTS = Routes(
         raw.TxnRead: lambda it: changed(it, packs=True),
         c.CheckReads: _valid_check,
         c.ListEntries: _valid_list,
-        c.ScanParts: lambda it: changed(it, parts=it.parts or ((b"a", b"b"),), limit=it.limit or 1),
     },
 )
 
@@ -281,7 +265,6 @@ TXN_ANSWERS = Routes(
     },
     stays=because("only TiKV's clients ask for it", "GetAnswer.commit_ts", "PairsAnswer.commit_ts")
     | because("the client notes the size of what has arrived", "PairsAnswer.packed_bytes")
-    | because("only clients of 0.8 ask for it", "PairsAnswer.part_rows")
     | because("the protocol has no field for it, and the client knows it", "LockNotFound.start_ts commit_ts"),
     fit={
         a.GetAnswer: _valid_get,
