@@ -278,9 +278,6 @@ class TxnDelete:
     """Set by the store for a large range: the EvidenceSearch that the lock resolver is to complete."""
 
 
-Admin = Split | ChangeMembers
-"""Commands that change a region rather than its data."""
-
 Command = (
     Write
     | LongWrite
