@@ -227,7 +227,7 @@ def _queue(store: StoreState, peer: Peer, request: Request) -> None:
         check_room(store.config, peer, command.size_bytes, 0, held_bytes)
         if not (is_large and _holds_back(store, peer, request, command.size_bytes)):
             store.delays.note_command(command.command)
-            collect_txn(peer, request, store.now_ms + store.config.read_timeout_ms)
+            collect_txn(store, peer, request, store.now_ms + store.config.read_timeout_ms)
     elif isinstance(command, TxnDelete):
         collect_deletion(peer, request, store.now_ms + store.config.read_timeout_ms)
     elif isinstance(command, Split):

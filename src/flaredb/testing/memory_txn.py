@@ -18,6 +18,7 @@ from flaredb.txn.change_index import rows_of_writes
 from flaredb.txn.commands import (
     MAX_TS,
     CollectGarbage,
+    ConditionalWrite,
     PessimisticLock,
     PessimisticRollback,
     ReadCommand,
@@ -32,6 +33,7 @@ from flaredb.txn.rows import encode_key
 from flaredb.txn.span_changes import after_operations, fragmenting
 from flaredb.txn.span_view import for_readers, with_spans
 from flaredb.txn.spans import NO_SPANS, Spans
+from flaredb.txn.taking import with_first_entry
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import lock_on
 from flaredb.txn.view import INDEX_CF, MemoryRows
@@ -112,7 +114,10 @@ class MemoryTransactions:
         return answer if answer is not None else self._decide(command)
 
     def _decide(self, command: Any) -> Any:
-        decision = decide(command, with_spans(self._rows, self._spans), self._max_ts)
+        view = with_spans(self._rows, self._spans)
+        if type(command) is ConditionalWrite and command.clauses.take:
+            command = with_first_entry(command, view, self._last_ts + 1, ())
+        decision = decide(command, view, self._max_ts)
         self._max_ts = max(self._max_ts, decision.reads_at)
         self._last_ts = max(self._last_ts, decision.required_ts)
         self._rows.apply(decision.operations)

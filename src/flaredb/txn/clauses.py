@@ -29,6 +29,9 @@ RANGE_ROWS = 16
 KEPT_BYTES_MAX = 1_024
 """Of longer values only a digest is kept."""
 
+TAKEN_BYTES_MAX = 16 * 1024
+"""Of the row that a Take returns."""
+
 ROW_OVERHEAD_BYTES = 64
 
 Mark = bytes | tuple[bytes] | None
@@ -168,6 +171,26 @@ class Change(Struct, array_like=True, forbid_unknown_fields=True, frozen=True):
         return self.action is not None or self.expected is not None
 
 
+class Take(Struct, array_like=True, forbid_unknown_fields=True):
+    """Deletes the first free entry of [start, end), which the leader chooses. Its key has a name from ``name_at`` on.
+
+    The result is the entry's key and the value of its row, as a MessagePack array. A repeated request has none.
+    """
+
+    low: bytes
+    high: bytes
+    """All that it reads and writes lies in [low, high)."""
+
+    start: bytes
+    end: bytes
+    name_at: int
+    stem: bytes
+    """This and the name make the key of the entry's row, which must have a value."""
+
+    inserts: list[tuple[bytes, bytes]]
+    """The stems of keys that must have no value, and what they get. The name replaces the first ``*`` of a value."""
+
+
 class Clauses(Struct, array_like=True, forbid_unknown_fields=True):
     """The keys of ``changes`` and ``ttls_ms`` are positions of mutations. A ttl counts from the commit."""
 
@@ -181,12 +204,16 @@ class Clauses(Struct, array_like=True, forbid_unknown_fields=True):
     cancels: bool = False
     """Do not commit. Unless an earlier request with this ``start_ts`` has done so, make sure that none will."""
 
+    take: Take | None = None
+    """It comes alone, with a LOCK of the key that will record the outcome. The leader adds the rest (taking.py)."""
+
     @property
     def has_conditions(self) -> bool:
         """True if it reads more than its changes do."""
-        return bool(self.values or self.ranges)
+        return bool(self.values or self.ranges or self.take)
 
     def read_ranges(self) -> list[tuple[bytes, bytes]]:
         """What the conditions read, with each key as a range."""
         keys = [(each.key, each.key + b"\x00") for each in self.values]
-        return keys + [(each.low, each.high) for each in self.ranges]
+        ranges = self.ranges if self.take is None else [*self.ranges, self.take]
+        return keys + [(each.low, each.high) for each in ranges]

@@ -66,6 +66,8 @@ def need_of(command: Write | LongWrite | TxnWrite) -> Need:
         return Need.ENDS if command.is_deletion else Need.GROWS
     if isinstance(command.command, ConditionalWrite) and command.command.clauses.cancels:
         return Need.ENDS
+    if isinstance(command.command, ConditionalWrite) and command.command.clauses.take:
+        return Need.GROWS
     if isinstance(command.command, Prewrite):
         puts = any(each.op in (Op.PUT, Op.INSERT) for each in command.command.mutations)
         return Need.GROWS if puts and not command.command.may_use_reserve else Need.BEGINS

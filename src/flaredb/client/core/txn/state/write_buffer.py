@@ -13,7 +13,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.txn.state.adds import Add, Summing, decimal_sum
 from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges, Range, holds
 from flaredb.client.core.txn.state.read_view import Changes, Expiry
-from flaredb.txn.clauses import Change
+from flaredb.txn.clauses import Change, Take
 from flaredb.txn.commands import Mutation
 
 PAIR_OVERHEAD_BYTES = 64
@@ -48,6 +48,9 @@ class WriteBuffer(Struct):
 
     change: KeyChange | None = None
     """In place of all these: a single call's change of the newest value, which only a conditional write can make."""
+
+    take: Take | None = None
+    """What goes with that change."""
 
     size_bytes: int = 0
 
