@@ -34,7 +34,7 @@ CONDITIONAL_MUTANTS = tuple(
     for name, patch, told, shape in [
         (
             "conditions that always hold",
-            (conditional._Conditions, "failing", lambda *_: ()),
+            (conditional.ShortReads, "failing", lambda *_: ()),
             "not serializable",
             DATABASE,
         ),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from datetime import datetime, timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
@@ -146,9 +147,9 @@ class Database(DictCalls, AsyncDictReads, AsyncDictWrites, Paging, Viewing):
         retries.start(core, deadline := run_deadline(core, timeout))
         is_right = await self._run(write_if(core, guess, kind, retries), (deadline.ms - core.now_ms()) / 1000)
         if not is_right and otherwise is not None:
-            with BegunWork():  # the guess was admitted
+            with nullcontext() if is_right is None else BegunWork():
                 await run(self._client, otherwise, False, timeout, is_serializable(self.isolation), retries)
-        return is_right
+        return bool(is_right)
 
     async def _repeated(self, call: single_calls.Call[T], timeout: Timeout, cf: str | None = None) -> T:
         """Run a call that the class lacks, as a view needs some."""

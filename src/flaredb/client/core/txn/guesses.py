@@ -46,17 +46,18 @@ GuessAt = Callable[[int], Guess]
 """Makes a guess that needs the present timestamp. It runs as part of a plan."""
 
 
-def write_if(core: TxnCore, guess: Guess | GuessAt, kind: str, retries: RetryPolicy) -> Plan[bool]:
+def write_if(core: TxnCore, guess: Guess | GuessAt, kind: str, retries: RetryPolicy) -> Plan[bool | None]:
     """Commit a guess, as the first attempt of ``retries``. ``kind``: of the call, for its admission.
 
-    Result: False if nothing was applied, and a transaction that reads has to decide. Errors: those of a commit.
+    Result: False if nothing was applied, and a transaction that reads has to decide; None if that has yet to be
+    admitted too. Errors: those of a commit.
     """
     operations = TxnOperations(core, False, None, retries.deadline, retries=retries, has_cache=False)
     txn, admit = operations.txn, partial(admit_call, core, kind, due_ms=retries.deadline.ms)
     if not isinstance(guess, Guess):
         return admit(_write_now(operations, guess, retries))
     if not _take(operations, guess):
-        return Immediate(bool)
+        return Immediate(lambda: None)
     whole = partial(_commit, operations, retries)
     is_lone = txn.commit_bytes <= ONE_WRITE_BYTES_MAX and not guess.start_ts  # a caller sends only what has not read
     if is_lone and core.may_send_directly() and not _wants_lease(core, txn, guess):
