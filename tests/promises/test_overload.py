@@ -9,6 +9,7 @@ from flaredb import errors
 from flaredb.client.core.txn.admission import limiter
 from flaredb.client.core.txn.admission.permits import BegunWork
 from flaredb.client.core.txn.commit import protocol
+from flaredb.client.core.txn.guesses import Guess
 from flaredb.recipes.aio import Lock, Queue
 from flaredb.server.kv.shares import Share
 from flaredb.sim.system.process import Costs
@@ -250,6 +251,22 @@ def test_a_client_whose_own_loop_is_full_says_so():
         refusals = {str(error) for error in failures(ended) if "refused" in str(error)}
         assert refusals
         assert all(text.startswith("the store is overloaded") and "own event loop" in text for text in refusals)
+
+
+def test_the_transaction_in_place_of_a_guess_that_is_not_sent_is_new_work():
+    async def work(db):
+        async def otherwise(txn):
+            permits.append(txn._operations.permit)
+
+        await asyncio.sleep(3)
+        await db._write_if(Guess({bytes(1 << 20): b"has too long a key"}), "guess", otherwise, 10)
+
+    with Overload(1) as rig:
+        permits = []
+        rig.offer(rig.transfer, 5 * CAPACITY, 4)
+        rig.run(rig.clients[0], work(rig.clients[0].db))
+        rig.wait(5)
+        assert permits[0] is not None
 
 
 def test_a_worker_waits_for_its_turn_but_gets_its_job():

@@ -2,14 +2,17 @@
 
 import itertools
 from collections import Counter as Tally
+from copy import deepcopy
 from random import Random
 
 import pytest
 
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
+from flaredb.txn.clauses import TAKEN_BYTES_MAX
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.commit.test_conditional_writes import (
+    LOST,
     ONE_READ,
     ONE_WRITE,
     at_next_write,
@@ -44,7 +47,7 @@ def numbers(worker, jobs):
 
 
 def busy_worker(db):
-    """It has claimed the jobs before 9, and has read the next one ahead."""
+    """It has claimed the jobs before 9, and lets the store choose the next one."""
     worker = Queue(db, b"q/")
     assert numbers(worker, 9) == list(range(9))
     return worker
@@ -67,31 +70,68 @@ def open_other(db):
     return type(db)(db.store)
 
 
-@pytest.mark.thorough
-def test_a_busy_worker_claims_most_jobs_by_one_write(db):
-    backlog(db, 200)
-    worker = Queue(db, b"q/")
-    assert numbers(worker, 40) == list(range(40))
-    got = []
-    sent = Tally(requests_of(db, lambda: got.extend(numbers(worker, 160))))
-    assert got == list(range(40, 200))
-    assert sent == {"timestamp": 160, "ConditionalWrite": 160, "KvScan": 20, "KvBatchGet": 20}
+def test_a_busy_worker_claims_a_job_by_one_write(db):
+    backlog(db, 29)
+    worker, got = busy_worker(db), []
+    assert requests_of(db, lambda: got.extend(numbers(worker, 20))) == 20 * ONE_WRITE
+    assert got == list(range(9, 29))
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize(("padding", "pause_s"), [(database_jobs.AHEAD_BYTES_MAX, 0), (0, 1)], ids=["large", "slow"])
-def test_large_or_slow_jobs_are_not_read_ahead(db, clock, padding, pause_s):
-    backlog(db, 20, padding)
-    worker, read = Queue(db, b"q/"), []
-    db.store.before = lambda command: read.extend(getattr(command, "keys", ()))
-    for _ in range(20):
-        worker.claim(0)
-        clock.now += pause_s
-    assert sum(key.startswith(b"q/job/") for key in read) == 20
+def test_a_store_that_chooses_no_job_is_asked_ever_more_rarely_until_it_does(db):
+    backlog(db, 18, TAKEN_BYTES_MAX)
+    worker, got = Queue(db, b"q/"), []
+    sent = Tally(requests_of(db, lambda: got.extend(numbers(worker, 18))))
+    assert got == list(range(18))
+    assert sent["ConditionalWrite"] <= 18 + 6
+    backlog(db, 20)
+    numbers(worker, 19)
+    assert requests_of(db, lambda: worker.claim(0)) == ONE_WRITE
+
+
+def test_the_store_chooses_no_job_before_it_is_due_and_passes_none_that_was_tried(db, clock):
+    backlog(db, 10)
+    worker = busy_worker(db)
+    worker.claim(0).retry()
+    clock.now += 0.01
+    worker.put(b"10")
+    worker.put(b"11", delay=5)
+    jobs = [worker.claim(0) for _ in range(3)]
+    assert [job and (job.data, job.tries) for job in jobs] == [(b"9", 2), (b"10", 1), None]
+
+
+@pytest.mark.parametrize("is_applied", [False, True])
+@pytest.mark.parametrize("jobs", [10, 11])
+def test_a_chosen_job_is_claimed_once_if_a_request_or_its_response_is_lost(db, is_applied, jobs):
+    def lose(command):
+        lost.append(deepcopy(command))
+        if is_applied:
+            db.store._txns.answer(command)
+        return LOST
+
+    backlog(db, jobs)
+    worker, lost = busy_worker(db), []
+    at_next_write(db, lose)
+    job = worker.claim(0)
+    db.store._txns.answer(*lost)
+    assert (job.data, job.tries, worker.stats().running) == (b"9", 1, 10)
+    assert requests_of(db, job.done) == ONE_WRITE
+    assert worker.count() == jobs - 1
+
+
+def test_a_claim_that_has_found_no_job_cannot_take_one_late(db):
+    backlog(db, 10)
+    worker, delayed = busy_worker(db), []
+    with open_other(db) as other, other.transaction() as txn:
+        entry = next(txn.scan(prefix=b"q/due/", keys_only=True))
+        txn.delete(entry)
+    at_next_write(db, lambda command: delayed.append(command) or LOST)
+    assert worker.claim(0) is None
+    db.put(entry, b"job")
+    assert db.store._txns.answer(*delayed).is_cancelled
 
 
 @pytest.mark.parametrize("change", ["claimed", "done", "given back", "data removed"])
-def test_a_job_that_has_changed_since_it_was_read_ahead_is_passed(db, change):
+def test_a_job_that_has_changed_since_the_last_claim_is_passed(db, change):
     ids = backlog(db, 11)
     worker = busy_worker(db)
     if change == "data removed":
@@ -104,7 +144,7 @@ def test_a_job_that_has_changed_since_it_was_read_ahead_is_passed(db, change):
     assert (last and (last.id, last.tries)) == ((ids[9], 2) if change == "given back" else None)
 
 
-def test_a_claim_that_was_read_ahead_has_its_whole_deadline(db, clock):
+def test_a_job_that_the_store_has_chosen_has_its_whole_deadline(db, clock):
     backlog(db, 10)
     worker = busy_worker(db)
     clock.now += 0.5
@@ -119,20 +159,6 @@ def test_workers_that_never_race_keep_the_order(db):
     backlog(db, 100)
     workers = [Queue(db, b"q/") for _ in range(2)]
     assert [number for _ in range(50) for worker in workers for number in numbers(worker, 1)] == list(range(100))
-
-
-@pytest.mark.thorough
-def test_eight_workers_spread_over_a_backlog(db):
-    backlog(db, 800)
-    workers, rivals = [Queue(db, b"q/") for _ in range(8)], []
-    got = [int(lose_a_race(db, worker, rivals).data) for worker in workers] + [int(job.data) for job in rivals]
-
-    def work(rounds):
-        got.extend(number for _ in range(rounds) for worker in workers for number in numbers(worker, 1))
-
-    work(30)
-    assert len(requests_of(db, lambda: work(40))) < 3 * 8 * 40
-    assert len(got) == len(set(got))
 
 
 def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock):

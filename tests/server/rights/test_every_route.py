@@ -47,6 +47,8 @@ def calls_on(key, ts):
     own, end = b"a/own", key + b"z"
     bounds = {"start_key": key, "end_key": end}
     put, begun = pb.Mutation(key=key), {"start_version": ts}
+    locked = {"op": txn.Op.LOCK, "key": own}
+    take = packed([{}, {}, [], [], False, False, [key, end, key, end, 0, key, []]])
 
     def plugin(name, data):
         return {"copr_name": f"flaredb.{name}", "ranges": [bounds], "data": data}
@@ -97,6 +99,7 @@ def calls_on(key, ts):
         ("KvPrewrite", True, {**begun, "mutations": [put], "primary_lock": own}),
         ("KvPrewrite", True, {**begun, "mutations": [{"key": own}], "primary_lock": key}),
         ("KvPrewrite", True, {**begun, "mutations": [{"key": own}], "primary_lock": own, "secondaries": [key]}),
+        ("KvPrewrite", True, {**begun, "mutations": [locked], "assertion_level": txn.CONDITIONAL_LEVEL, "terms": take}),
         ("KvTxnHeartBeat", True, {**begun, "primary_lock": key}),
         ("KvCheckTxnStatus", True, {"lock_ts": ts, "primary_key": key}),
         ("KvCheckSecondaryLocks", True, {**begun, "keys": [key]}),
