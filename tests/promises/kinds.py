@@ -377,6 +377,9 @@ KINDS |= {
     ),
     "Queue.put": Kind(queue, put_job, gives_way=True),
     "Queue.claim": Kind(queue, claim, commits=2, is_quiet=True, is_undone=True, gives_way=True),
+    "Queue.claim across regions": Kind(
+        queue, claim, (b"jobs/job/",), commits=2, is_quiet=True, is_undone=True, gives_way=True
+    ),
     "Queue.revive": Kind(dead_letter, lambda it, _: it._queue.revive(it.id)),
     "Queue.discard": Kind(dead_letter, lambda it, _: it._queue.discard(it.id)),
     "Queue.cancel": Kind(waiting_job, lambda it, _: it[0].cancel(it[1])),

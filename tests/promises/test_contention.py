@@ -162,7 +162,7 @@ def test_the_jobs_of_a_queue_count_together(without):
     async def test(rig):
         db = await rig.open()
         for _ in range(3):
-            await Queue(db, b"mail/").put(b"")
+            await Queue(db, b"mail/").put(bytes(20_000))  # workers race for a job of this size
             jobs = await asyncio.gather(*(Queue(db, b"mail/").claim(0) for _ in range(2)))
             assert jobs.count(None) == 1
         found = await counts(rig)

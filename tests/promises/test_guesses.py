@@ -72,8 +72,7 @@ async def next_job_is_taken(rig, db, guesses):
     async with db.transaction() as txn:
         for number in range(20):
             await jobs.put(b"%d" % number, txn=txn)
-    while not jobs._jobs._ahead:
-        await jobs.claim(0)
+    await jobs.claim(0)
     taken = await jobs_of(rig.other).claim(0)
     return claimed(jobs if guesses else jobs_of(db)), [b"jobs/state/" + taken.id]
 

@@ -9,7 +9,7 @@ from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.model.watch import Changes, Watch
 from flaredb.txn import answers as a
 from flaredb.txn import commands as c
-from flaredb.txn.clauses import ValueCondition
+from flaredb.txn.clauses import Clauses, ValueCondition
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.rows import decode_key
 from flaredb.wire import raw_client, requests
@@ -158,6 +158,14 @@ def _with_bounds(query, bounds, **fields):
     return changed(query, start_key=bounds[0], end_key=bounds[1], **fields)
 
 
+def _valid_conditional(write):
+    """A take comes alone, so only the writes without a result keep theirs."""
+    if (take := write.clauses.take) is None or write.clauses.wants_result:
+        return changed(write, clauses=changed(write.clauses, take=None))
+    take = changed(take, low=b"a" + take.low, start=b"b" + take.start, end=b"c" + take.end, high=b"d" + take.high)
+    return changed(write, mutations=[c.Mutation(c.Op.LOCK, b"k")], clauses=Clauses(take=take))
+
+
 def _valid_check(check):
     checks = check.checks if check.checks.work else changed(check.checks, values=[ValueCondition(b"k", None)])
     return _with_bounds(check, checks.bounds(), checks=checks)
@@ -227,6 +235,7 @@ TXN_REQUESTS = Routes(
         c.KvGet: lambda it: changed(it, asks_version=it.asks_version or bool(it.contention)),
         raw.TxnRead: lambda it: changed(it, packs=True),
         c.CheckReads: _valid_check,
+        c.ConditionalWrite: _valid_conditional,
         c.ListEntries: _valid_list,
     },
 )

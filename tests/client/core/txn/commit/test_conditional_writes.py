@@ -197,17 +197,17 @@ def test_a_wrong_assumption_leaves_no_index_wrong(db, is_conditional):
 
 
 @pytest.mark.parametrize("is_own", [False, True])
-def test_a_job_takes_eight_requests_at_most(db, monkeypatch, is_own):
+def test_a_job_takes_three_writes(db, monkeypatch, is_own):
     monkeypatch.setattr("flaredb.recipes.database_jobs.SWEEP_S", 3_600)
     jobs = Queue(db, b"jobs/")
-    producer, reads = jobs if is_own else Queue(db, b"jobs/"), ["KvScan", "KvBatchGet"]
+    producer = jobs if is_own else Queue(db, b"jobs/")
 
     def work():
         producer.put(b"data")
         jobs.claim(0).done()
 
     work()
-    assert requests_of(db, work) == [*ONE_WRITE, "timestamp", *reads, "ConditionalWrite", *ONE_WRITE]
+    assert requests_of(db, work) == 3 * ONE_WRITE
 
 
 def load_of(count):
