@@ -215,5 +215,5 @@ class Clauses(Struct, array_like=True, forbid_unknown_fields=True):
     def read_ranges(self) -> list[tuple[bytes, bytes]]:
         """What the conditions read, with each key as a range."""
         keys = [(each.key, each.key + b"\x00") for each in self.values]
-        ranges = self.ranges if self.take is None else [*self.ranges, self.take]
-        return keys + [(each.low, each.high) for each in ranges]
+        taken = [] if self.take is None else [(self.take.low, self.take.high)]
+        return keys + [(each.low, each.high) for each in self.ranges] + taken
