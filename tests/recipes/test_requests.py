@@ -1,6 +1,7 @@
 """How many requests the recipes take on a database, alone and beside others."""
 
 import itertools
+import math
 from collections import Counter as Tally
 from copy import deepcopy
 from random import Random
@@ -9,6 +10,7 @@ import pytest
 
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
+from flaredb.txn import taking
 from flaredb.txn.clauses import TAKEN_BYTES_MAX
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.commit.test_conditional_writes import (
@@ -53,17 +55,16 @@ def busy_worker(db):
     return worker
 
 
-def lose_a_race(db, worker, rival):
+def lose_a_race(db, worker):
     answer = db.store.before
 
     def claim_first(_write):
         with open_other(db) as other:
-            rival.append(Queue(other, b"q/").claim(0))
+            Queue(other, b"q/").claim(0)
 
     at_next_write(db, claim_first)
-    job = worker.claim(0)
+    worker.claim(0)
     db.store.before = answer
-    return job
 
 
 def open_other(db):
@@ -161,12 +162,30 @@ def test_workers_that_never_race_keep_the_order(db):
     assert [number for _ in range(50) for worker in workers for number in numbers(worker, 1)] == list(range(100))
 
 
-def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock):
+@pytest.mark.thorough
+def test_eight_workers_that_have_to_poll_spread_over_a_backlog(db, monkeypatch):
+    monkeypatch.setattr(taking, "TAKEN_BYTES_MAX", 0)
+    backlog(db, 600)
+    workers, got = [Queue(db, b"q/") for _ in range(8)], []
+    for worker in workers:
+        worker._jobs._crowded_until_s = math.inf
+
+    def work():
+        got.extend(number for _ in range(40) for worker in workers for number in numbers(worker, 1))
+
+    assert requests_of(db, work).count("KvScan") < 8 * 40 / 2
+    assert len(set(got)) == 8 * 40
+
+
+@pytest.mark.parametrize("bytes_max", [0, TAKEN_BYTES_MAX], ids=["polled", "chosen"])
+def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock, monkeypatch, bytes_max):
+    monkeypatch.setattr(taking, "TAKEN_BYTES_MAX", bytes_max)
     backlog(db, 100)
     worker = Queue(db, b"q/")
-    worker.claim(0)
+    numbers(worker, 3)
     clock.now += 0.75 * database_jobs.SWEEP_S
-    lose_a_race(db, worker, [])
+    lose_a_race(db, worker)
+    worker.claim(0)
     clock.now += 0.25 * database_jobs.SWEEP_S
     oldest = next(db.scan(prefix=b"q/due/", keys_only=True))
     assert oldest.endswith(worker.claim(0).id)

@@ -45,8 +45,8 @@ SWEEP_S = 1.0
 HORIZON_S = 5
 """How far a waiting worker looks ahead for jobs that will be due."""
 
-PAGE_JOBS, CROWD_JOBS = 16, 128
-"""A poll reads so many places. Workers that race spread over the larger number."""
+PAGE_JOBS, RUN_JOBS = 16, 8
+"""A poll reads so many places. Workers that race spread over as many runs of places."""
 
 MISSES_MAX = 7
 """After so many, only every 64th claim asks the store to choose a job."""
@@ -94,7 +94,7 @@ class _Offer(NamedTuple):
 
     ts: int
     place: bytes
-    listed: bytes | None
+    is_listed: bool
     state: bytes | None
     data: bytes | None
 
@@ -212,6 +212,8 @@ class DatabaseJobs:
         self._crowded_until_s = 0.0
         """Other workers have reached for the same job a moment ago."""
         self._random = random.SystemRandom()
+        self._run: list[bytes] = []
+        """The rest of its last run, in reverse. Nothing is reserved: other workers can claim these jobs."""
         self._misses = self._polls_left = 0
         """How often in a row the store has chosen no job, and how many claims do not ask it because of that."""
 
@@ -450,7 +452,7 @@ class DatabaseJobs:
 
     def claim(self, claims: list[Claim], due_s: float | None) -> None:
         """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
-        if self._take_chosen(claims):
+        if self._take_chosen(claims) or self._take_from_run(claims):
             return
         alarm = Alarm(self._db, self._due, prefix_end(self._due))
         search = _Search(self._due, self._position)
@@ -507,12 +509,12 @@ class DatabaseJobs:
         if start is None:
             head = b"".join((yield from _ends_of_keys(txn, self._head, b"", None, 1, reverse=True)))
         next_ts = ts + (HORIZON_S * SECOND if looks_ahead else 1)
-        limit = CROWD_JOBS if self._is_crowded else PAGE_JOBS
+        limit = PAGE_JOBS * (RUN_JOBS if self._is_crowded else 1)
         places = yield from _ends_of_keys(txn, self._due, start or head or b"", _place(next_ts), limit)
         due = [place for place in places if _ts_of(place) <= ts]
         untried = [place for place in due if place[ID_AT:]]
         is_next = head is None and 0 < len(untried) == len(due)  # no write comes between this and the claim
-        offer = (yield from self._read_offer(txn, untried, is_sweep=False)) if is_next else None
+        offer = (yield from self._read_offer(txn, self._pick(untried, False), is_listed=True)) if is_next else None
         return _Poll(ts, head, due, _ts_of(places[0]) if places and not due else next_ts, untried, offer)
 
     @property
@@ -558,6 +560,16 @@ class DatabaseJobs:
         self._note_claim(claims, Claim(job_id, data, 1, owner), _State(new + job_id, 1, owner))
         return True
 
+    def _take_from_run(self, claims: list[Claim]) -> bool:
+        """Claim the next job of the last run. If another worker has got there, the run is left to that one."""
+        with contextlib.suppress(IndexError, ConflictError, LockTimeoutError):
+            if now_s() < self._sweep_s:
+                offer = self._read(partial(self._read_offer, place=self._run.pop()))
+                if whole(self._take, claims, offer):
+                    return True
+        self._run = []
+        return False
+
     def _take_one(self, claims: list[Claim], poll: _Poll, is_sweep: bool) -> bool:
         """Claim one of the jobs that a poll has found."""
         offer, times = poll.offer, {_place(_ts_of(place)) for place in poll.due if place[ID_AT:]}
@@ -568,7 +580,7 @@ class DatabaseJobs:
         while offer is not None or poll.untried:
             try:
                 if offer is None:
-                    offer = self._read(partial(self._read_offer, places=poll.untried, is_sweep=is_sweep))
+                    offer = self._read(partial(self._read_offer, place=self._pick(poll.untried, is_sweep)))
                 if whole(self._take, claims, offer):
                     return True
             except (ConflictError, LockTimeoutError):
@@ -576,11 +588,18 @@ class DatabaseJobs:
             offer, is_sweep = None, False
         return False
 
-    def _read_offer(self, txn: TxnOperations, places: list[bytes], is_sweep: bool) -> Plan[_Offer]:
-        """Read the job to try next, and remove it from ``places``. A sweep tries the oldest job."""
-        place = places.pop(self._random.randrange(len(places)) if self._is_crowded and not is_sweep else 0)
-        values = yield from txn.get_many(self._keys_of(place))
-        return _Offer(txn.txn.start_ts, place, *values)
+    def _pick(self, places: list[bytes], is_sweep: bool) -> bytes:
+        """Remove the place to try next. A sweep tries the oldest job."""
+        if is_sweep or not self._is_crowded:
+            return places.pop(0)
+        at = self._random.randrange(0, len(places), size := max(1, len(places) // PAGE_JOBS))
+        self._run = places[at + 1 : at + size][::-1]
+        return places.pop(at)
+
+    def _read_offer(self, txn: TxnOperations, place: bytes, is_listed: bool = False) -> Plan[_Offer]:
+        """``is_listed``: the same transaction has found the place."""
+        *listed, state, data = yield from txn.get_many(self._keys_of(place)[is_listed:])
+        return _Offer(txn.txn.start_ts, place, listed != [None], state, data)
 
     def _keys_of(self, place: bytes) -> list[bytes]:
         return [self._due + place, self._state + place[ID_AT:], self._job + place[ID_AT:]]
@@ -588,7 +607,7 @@ class DatabaseJobs:
     def _take(self, claims: list[Claim], offer: _Offer) -> bool:
         """Claim a job. False if its place has only been tidied up. Errors: also ConflictError."""
         job_id, owner = offer.place[ID_AT:], secrets.token_hex(8).encode()
-        if offer.listed is None:
+        if not offer.is_listed:
             raise ConflictError(OVERTAKEN)
         if offer.state is None and offer.data is not None:  # whoever has changed the job since has written its state
             state = _State(_place(_later(offer.ts, self._deadline), job_id), 1, owner)
