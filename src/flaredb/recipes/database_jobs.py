@@ -526,12 +526,13 @@ class DatabaseJobs:
         self._polls_left -= 1
         if self._polls_left >= 0 or self._position is None or now_s() >= self._sweep_s:
             return False
-        is_taken = whole(self._take_first, claims, self._position)
-        self._misses = 0 if is_taken else min(self._misses + 1, MISSES_MAX)
+        with contextlib.suppress(ConflictError, LockTimeoutError):
+            whole(self._take_first, claims, self._position)
+        self._misses = 0 if claims else min(self._misses + 1, MISSES_MAX)
         self._polls_left = (1 << self._misses >> 1) - 1
-        return is_taken
+        return bool(claims)
 
-    def _take_first(self, claims: list[Claim], start: bytes) -> bool:
+    def _take_first(self, claims: list[Claim], start: bytes) -> None:
         """Claim the first job from ``start`` on that is due, if it is small and has not been tried."""
         owner, new = secrets.token_hex(8).encode(), b""
 
@@ -556,9 +557,8 @@ class DatabaseJobs:
         elif result is not None and (found := self._read(find)) is not None:
             job_id, data = found
         else:
-            return False
+            return
         self._note_claim(claims, Claim(job_id, data, 1, owner), _State(new + job_id, 1, owner))
-        return True
 
     def _take_from_run(self, claims: list[Claim]) -> bool:
         """Claim the next job of the last run. If another worker has got there, the run is left to that one."""

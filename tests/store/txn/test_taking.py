@@ -13,7 +13,7 @@ from flaredb.txn.clauses import TAKEN_BYTES_MAX, Clauses, Take, ValueCondition
 from flaredb.txn.commands import ConditionalWrite, Mutation, Op
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.txn_requests import _read_conditional_write
-from tests.store.txn.rig import Rig, prewrite, write
+from tests.store.txn.rig import Rig, lock, prewrite, write
 from tests.store.txn.test_conditional_writes import timestamps, together
 
 TAKE = Take(b"q/", b"q0", b"q/entry/", b"q/entry0", len(b"q/entry/"), b"q/row/", [(b"q/by/", b"<*>")])
@@ -54,7 +54,13 @@ def test_copies_of_a_request_take_one_entry(rig):
     assert [rig.read(b"q/entry/" + name) for name in (b"a", b"b", b"c")] == [None, b"v", b"v"]
 
 
-def test_a_locked_entry_is_passed(rig):
+@pytest.mark.parametrize("key", [b"q/entry/a", b"q/by/a"])
+def test_it_waits_for_no_lock(rig, key):
+    rig.do(lock(rig.take_ts(), key))
+    assert rig.do(taking(*timestamps(rig, 1))) == PrewriteAnswer()
+
+
+def test_a_prewritten_entry_is_passed(rig):
     rig.do(prewrite(rig.take_ts(), b"q/entry/a"))
     assert entry_of(rig.do(taking(*timestamps(rig, 1)))) == b"q/entry/b"
 
