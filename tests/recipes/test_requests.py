@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from flaredb.errors import SelfConflictWarning
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
 from flaredb.txn import taking
@@ -117,6 +118,18 @@ def test_a_chosen_job_is_claimed_once_if_a_request_or_its_response_is_lost(db, i
     assert (job.data, job.tries, worker.stats().running) == (b"9", 1, 10)
     assert requests_of(db, job.done) == ONE_WRITE
     assert worker.count() == jobs - 1
+
+
+def test_a_busy_worker_that_claims_inside_a_transaction_is_told_of_its_own_conflict(db):
+    def work(txn):
+        txn.get(b"a")
+        if job := worker.claim(0):
+            job.done(txn=txn)
+
+    backlog(db, 12)
+    worker = busy_worker(db)
+    with pytest.warns(SelfConflictWarning):
+        db.run_transaction(work)
 
 
 def test_a_claim_that_has_found_no_job_cannot_take_one_late(db):

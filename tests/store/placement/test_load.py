@@ -19,7 +19,7 @@ from flaredb.store.placement.cuts import find_cuts
 from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS, REPORTED_MAX
 from flaredb.store.placement.samples import SAMPLES_MAX, Sample, Sampler
-from flaredb.txn.clauses import Clauses, ValueCondition
+from flaredb.txn.clauses import Clauses, Take, ValueCondition
 from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvGet, Mutation, Op, Prewrite
 from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
 from tests.store.harness import Cluster, put, region
@@ -107,6 +107,21 @@ def test_a_commit_spans_the_keys_that_it_has_read():
 
     (load,) = report(copy).regions
     assert min(load.cuts, key=lambda cut: abs(cut.below - 0.5)).added > 0.7
+
+
+@pytest.mark.thorough
+def test_a_take_spans_its_bounds():
+    def claim_or_end(rng):
+        target, take = key(rng.randrange(10_000, 20_000)), None
+        if rng.random() < 0.5:
+            target, take = key(rng.randrange(10_000)), Take(key(0), key(20_000), key(0), key(20_000), 0, b"", [])
+        clauses = Clauses(take=take)
+        return TxnWrite(
+            ConditionalWrite([Mutation(Op.LOCK, target)], target, 1, 1, try_one_pc=True, clauses=clauses), 30
+        )
+
+    (load,) = report(claim_or_end).regions
+    assert all(cut.added > 0.5 for cut in load.cuts if 0.3 < cut.below < 0.7)
 
 
 @pytest.mark.thorough

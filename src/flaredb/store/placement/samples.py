@@ -126,6 +126,8 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
         spanning_work += work  # it would need a second phase
         if isinstance(command.command, ConditionalWrite):  # also if only its reads were in another region
             spanned = [*keys, *(start for start, _ in command.command.clauses.read_ranges())]
+            if (take := command.command.clauses.take) is not None:
+                spanned.append(take.high)
     # Reads may name keys of any length, which must neither be kept nor become a region's bound.
     low, key, high = (each[:KEY_SIZE_BYTES_MAX] for each in (min(spanned), rng.choice(keys), max(spanned)))
     counted, primary = 0 if isinstance(command, TxnWrite) else rows, None
