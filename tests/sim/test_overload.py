@@ -49,8 +49,12 @@ FAULTS = {
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
-CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58, 124)
-"""Together they have each bottleneck, long reads, many functions and a decorator."""
+CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58, 112, 120, 124, 1024, 1481)
+"""Together they have each bottleneck, long reads, many functions and a decorator.
+
+Each from 112 on needs a rule that no other test needs: the least credit of a round, the times of all transactions for a
+rare kind, the long reads in the fair queue, light kinds before deadlines, and the margin in the line of a row.
+"""
 
 
 def test_a_quarter_of_the_seeds_have_the_scenario():
@@ -58,7 +62,7 @@ def test_a_quarter_of_the_seeds_have_the_scenario():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(len(CHOSEN), (*CHOSEN, *range(104, 140))))
+@pytest.mark.parametrize("seed", nightly_after(len(CHOSEN), (*CHOSEN, *range(100, 112), *range(125, 150))))
 def test_a_program_keeps_the_promises(seed):
     OverloadRun(seed).run()
 

@@ -48,14 +48,16 @@ GOODPUT_MIN = 0.8
 FAILURES_MAX = 0.01
 AFTERMATH_SECONDS = 5
 ONSET_SECONDS = 3
-"""A load has so long to settle. Calls that began before the first sign of overload cannot be held back."""
+"""A load has at least so long to settle. Calls that began before the first sign of overload cannot be held back."""
 
 MEASURED_SECONDS = 4
 IDLE_WAIT_SECONDS = 0.15
 """By so much a call that needs nothing full may be slower than in an idle cluster."""
 
-FAIR_LIMIT_SECONDS = 0.25
-"""A saturated store or client needs several rounds for any call, so a shorter limit is not promised a share."""
+FAIR_LIMIT_SECONDS, FAIR_SLOWDOWN = 0.25, 30
+"""Each message to a saturated store or client takes a round or two. So a share is promised only to calls whose limit is
+this long, and so many times their time in an idle cluster.
+"""
 
 FLOODS = (1.3, 2, 3, 5)
 ROWS_PER_ITEM = 5
@@ -237,7 +239,7 @@ class OverloadRun(Scenario):
         world, patient = self._world, replace(kind, limit_s=None, calls=[])
         for client in kind.clients:  # the first call of each looks up the regions
             self._service.finish([client.spawn(client.db.get_many(AREAS, timeout=60))], "the first calls")
-        used_us = [each.loop.used_us for each in self._full]
+        used_us, since_us = [each.loop.used_us for each in self._full], world.now_us
         for _ in range(5):
             self._service.finish([kind.clients[0].spawn(self._load.make(patient, kind.clients[0]))], "single calls")
         kind.alone_s = max(call.ended_us - call.began_us for call in patient.calls[1:]) / SECOND
@@ -245,11 +247,10 @@ class OverloadRun(Scenario):
             return
         if self._bottleneck == "follower":  # it would fall behind busy callers, whose leader does not wait for it
             world.run_until(world.now_us + SECOND)
-            kind.cost_s = (self._full[0].loop.used_us - used_us[0]) / SECOND / len(patient.calls)
-            return
-        used_us, since_us = [each.loop.used_us for each in self._full], world.now_us
-        patient = replace(patient, callers=4 if kind.is_hot else 16, calls=[])
-        self._service.finish(self._load.begin(patient, since_us + SECOND), "the busy callers")
+        elif kind is self._main or kind.is_hot:  # the calls of a light kind are too rare to share messages and syncs
+            used_us, since_us = [each.loop.used_us for each in self._full], world.now_us
+            patient = replace(patient, callers=4 if kind.is_hot else 16, calls=[])
+            self._service.finish(self._load.begin(patient, since_us + SECOND), "the busy callers")
         spent_us = [each.loop.used_us - before for each, before in zip(self._full, used_us, strict=True)]
         kind.cost_s = max(spent_us, default=world.now_us - since_us) / SECOND / len(patient.calls)
 
@@ -267,7 +268,8 @@ class OverloadRun(Scenario):
             main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
             # admission.md says which loads are not covered.
-            share = min(rng.choice((0.3, 0.6, 0.75)), 0.5 if main.is_short_lived else 0.6 if main.functions > 1 else 1)
+            most = 0.45 if main.is_short_lived or main.call == "report" else 0.6 if main.functions > 1 else 1
+            share = min(rng.choice((0.3, 0.6, 0.75)), most)
             wait_s = share * min(main.limit_s or 5, 5)
             main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
         else:
@@ -280,17 +282,17 @@ class OverloadRun(Scenario):
 
     # ------------------------------------------------ the promises
 
-    def _begin(self, seconds: float) -> int:
-        """Begin the load of all kinds, which lasts so long. Returns the time at which it has settled."""
+    def _begin(self) -> int:
+        """Begin the load of all kinds. Returns the time at which it has settled."""
         since_us = self._world.now_us
         for kind in self._kinds:
-            self._load.begin(kind, since_us + int(seconds * SECOND))
-        limits = 2 if self._main.is_cancelled else 1  # a limit that is not stated must run out once to be known
-        return since_us + int((ONSET_SECONDS + limits * min(self._main.limit_s or 2, 4) - 1) * SECOND)
+            self._load.begin(kind, since_us + 60 * SECOND)
+        limits = 3 if self._main.is_cancelled else 2  # a limit that is not stated must run out once to be known
+        return since_us + int(max(1 + limits * min(self._main.limit_s or 1.5, 4), ONSET_SECONDS) * SECOND)
 
     def _check_flood(self) -> None:
         """A low goodput is measured for twice as long: long calls end in waves, so much work may be under way."""
-        since_us = self._begin(ONSET_SECONDS + 8 + 2 * MEASURED_SECONDS)
+        since_us = self._begin()
         for seconds in MEASURED_SECONDS, 2 * MEASURED_SECONDS:
             self._world.run_until(until_us := since_us + seconds * SECOND)
             self._check_others(since_us, until_us)
@@ -305,13 +307,16 @@ class OverloadRun(Scenario):
             for call in kind.between(since_us, until_us):
                 if call.error or _took_s(call) > kind.alone_s + IDLE_WAIT_SECONDS:
                     raise Violation(f"idle waiting: {_told(kind, call)}, but needs nothing full ({self.summary})")
-        promised = [kind for kind in self._lights if (kind.limit_s or math.inf) >= FAIR_LIMIT_SECONDS]
+        promised = [it for it in self._lights if (it.limit_s or math.inf) >= self._fair_limit_s(it)]
         if failed := _failure(promised, since_us, until_us):
             raise Violation(f"unfair shares: {failed}, but needs less than an equal share ({self.summary})")
 
+    def _fair_limit_s(self, kind: Kind) -> float:
+        return max(FAIR_LIMIT_SECONDS, FAIR_SLOWDOWN * kind.alone_s) if self._bottleneck in ("stores", "client") else 0
+
     def _check_steady(self) -> None:
         world = self._world
-        since_us = self._begin(60)
+        since_us = self._begin()
         world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
         self.failures = [_failure([kind], since_us, until_us) for kind in self._kinds]
         if not self._has_admission:
