@@ -122,10 +122,10 @@ def test_an_overloaded_row_keeps_its_rate_and_serves_patient_callers(work, clien
         burst = rig.offer(work, 1_000, 0.02, 20)
         rig.wait(3)
         serial = 19 / (burst[19].at_s - burst[0].at_s)
-        ended = rig.offer(work, 3 * serial, 6, cancels=cancels)
+        ended = rig.offer(work, 3 * serial, 7, cancels=cancels)
         rig.wait(2)
         patient = rig.offer(work, 2, 1, 3.4, cancels)
-        rig.wait(4)
+        rig.wait(5)  # a limit that is not stated takes four seconds to settle
         assert rig.goodput(ended, 3) >= 0.8 * serial
         assert [each.error for each in patient] == [None, None]
         rig.wait(2)

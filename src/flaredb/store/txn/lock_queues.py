@@ -22,13 +22,6 @@ LONG_QUEUE = 32
 """Up to this length, waiters that hold other locks are woken too, so that the deadlock detector learns the new holder.
 In a longer queue, it does so only when their waits expire."""
 
-TURN_AFTER_MS = 500
-"""A kind gets its turn once a waiter has waited so long, or for half of its time. It would else wait as long as another
-kind, whose flood may be hidden in its clients' lines."""
-
-USABLE = 0.95
-"""The rest of a time limit is for the way of the grant and of the commit's response."""
-
 REMEMBERED_MAX = 8_192
 
 
@@ -73,7 +66,7 @@ class _Row:
         cancellations = self.cancellations.get(waiter.tag)
         shortest_ms, patient_ms = (0, 0) if cancellations is None else cancellations.limits_ms(now_ms)
         limit_ms = min(waiter.limit_ms, shortest_ms) if now_ms - waiter.since_ms < patient_ms else waiter.limit_ms
-        return USABLE * limit_ms - self.turn_ms
+        return limit_ms - self.turn_ms
 
 
 def _make_room(by_tag: dict[int, Any], tag: int) -> None:
@@ -107,10 +100,7 @@ class LockQueues:
         if waiter is None or (row := self._rows.get(waiter.key)) is None:
             return
         if waiter.since_ms <= row.granted_ms:
-            turn_ms, usual_ms = max(now_ms - row.granted_ms, 1), row.turn_ms
-            row.turn_ms = turn_ms
-            if usual_ms:
-                row.turn_ms = usual_ms + (min(turn_ms, FEW * usual_ms) - usual_ms) / AVERAGED
+            row.turn_ms += (max(now_ms - row.granted_ms, 1) - row.turn_ms) / (AVERAGED if row.turn_ms else 1)
         _make_room(row.served_ms, waiter.tag)
         row.granted_ms = row.served_ms[waiter.tag] = now_ms
 
@@ -136,8 +126,8 @@ class LockQueues:
             kinds.setdefault(waiter.tag, []).append((pending, waited_ms, allowed_ms))
         row.served_ms = {tag: row.served_ms.get(tag, 0) for tag in kinds}
         kind = kinds[min(kinds, key=row.served_ms.__getitem__)]
-        if is_in_time:
+        if is_in_time:  # but a flood that is hidden in its clients' lines would always have the oldest transaction
             oldest, waited_ms, allowed_ms = kind[0]
-            return oldest if waited_ms > min(LATE_SHARE * allowed_ms, TURN_AFTER_MS) else queue[0]
+            return oldest if waited_ms > LATE_SHARE * allowed_ms else queue[0]
         drain_ms = len(kind) * len(kinds) * row.turn_ms
         return next((each for each, *times in kind if not is_passed_over(times[0], times[1], drain_ms)), kind[-1][0])
