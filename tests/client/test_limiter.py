@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.client.core.txn.admission.limiter import Limiter, LoopLimiter, StoreLimiter
-from flaredb.client.core.txn.admission.line import Permit
+from flaredb.client.core.txn.admission.line import Permit, Stage
 from flaredb.model.load_control import TICK_MS
 from flaredb.model.observed_timeouts import ObservedTimeouts
 
@@ -46,7 +46,7 @@ def tick(loop, clock, delay_ms, slices):
     """The loop has spent the time in so many slices, with a call's request after each."""
     for _ in range(slices):
         clock.ms += (TICK_MS + delay_ms) // slices
-        loop.charge(1)
+        loop.charge(Permit("bill", 0))
     loop.tick(delay_ms)
 
 
@@ -57,7 +57,7 @@ def test_a_cancelled_transaction_does_not_count_as_a_fast_one_after_its_rollback
     clock.ms += 100
     permit.end_plan(False)
     permit.end_plan(True)
-    assert line.rest.ms == 1_500
+    assert line.durations_for(permit, clock.ms).rest.ms == 1_500
 
 
 @pytest.mark.parametrize(
@@ -82,6 +82,15 @@ def test_the_limit_of_the_loop_falls_only_if_it_stays_behind_and_calls_are_late(
         if loop.limit > 81:
             run(loop, clock, took_ms)
     assert loop.limit == 8 if falls else loop.limit >= 100
+
+
+def test_a_limit_that_has_fallen_does_not_return_to_the_calls_that_still_run(loop, clock):
+    for tag in range(80):
+        join(loop, tag)
+    tick(loop, clock, 340, 90), tick(loop, clock, 340, 90)
+    run(loop, clock, 3_000)
+    tick(loop, clock, 340, 90), tick(loop, clock, 0, 10)
+    assert loop.limit < 10
 
 
 def test_the_limit_for_a_store_falls_with_each_refusal_and_grows_with_each_quick_response(store, clock):
@@ -113,7 +122,7 @@ def test_a_line_passes_over_its_oldest_calls_only_if_it_is_too_long(clock, waiti
     first, *permits = [join(limiter) for _ in range(1 + waiting)]
     first.end_plan(True)
     limiter.advance()
-    assert [permit.is_admitted for permit in permits].index(True) == pytest.approx(served, abs=served / 10)
+    assert [permit.stage is Stage.RUNNING for permit in permits].index(True) == pytest.approx(served, abs=served / 10)
 
 
 def test_a_place_that_is_never_given_back_lapses_at_its_deadline(loop, clock):

@@ -71,13 +71,14 @@ def test_a_computing_client_keeps_its_goodput_and_serves_its_gets(functions, loa
         assert_served(gets)
 
 
-def test_a_computing_client_serves_its_gets_although_long_transactions_hold_all_places():
+@pytest.mark.parametrize(("call", "per_s", "limit_s"), [("get", 50, 0.3), ("transfer", 10, 1.5)])
+def test_a_computing_client_serves_light_calls_although_long_transactions_hold_all_places(call, per_s, limit_s):
     with Overload(1, Costs()) as rig:
         rig.offer(endpoints(rig, 1, reads=30, compute_ms=5), 20, 8, 3)
         rig.wait(5)
-        gets = rig.offer(rig.get, 50, 3, 0.3)
+        light = rig.offer(getattr(rig, call), per_s, 3, limit_s)
         rig.wait(6)
-        assert_served(gets)
+        assert_served(light)
 
 
 def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
@@ -112,11 +113,27 @@ def test_a_loop_that_other_code_fills_refuses_no_call_because_another_has_failed
         assert_served(ended)
 
 
+def test_a_loop_that_is_behind_holds_nothing_back_while_no_call_is_late():
+    async def compute():
+        for _ in range(100):
+            running_loop().spend(30 * MS)
+            await asyncio.sleep(0)
+
+    with Overload(1, Costs()) as rig:
+        rig.cluster.network.slow_down(rig.clients[0].name, "s1", 200 * MS)
+        rig.clients[0].spawn(compute())
+        ended = rig.offer(endpoints(rig, 1, reads=1, compute_ms=2), 250, 5, 3)
+        rig.wait(8)
+        assert_served(ended)
+
+
 def test_a_load_that_fits_is_served_although_one_function_has_most_calls():
     with Overload(2) as rig:
-        ended = rig.repeat(endpoints(rig, 20, reads=5), 32, 9, 2)
-        rig.wait(11)
-        assert_served(ended[100:])
+        ended = rig.repeat(endpoints(rig, 20, reads=5), 32, 12, 2)
+        rig.wait(5)  # admission.md says how long a load takes to settle
+        ended.clear()
+        rig.wait(9)
+        assert_served(ended)
 
 
 def test_a_light_kind_hardly_waits_beside_calls_that_have_little_time_left():

@@ -6,7 +6,10 @@ as soon as the excess has left.
 
 from __future__ import annotations
 
-from flaredb.model.load_control import MARGIN
+from collections.abc import Mapping
+from typing import NamedTuple, TypeVar
+
+K = TypeVar("K")
 
 
 def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
@@ -17,9 +20,21 @@ def is_passed_over(waited: float, allowed: float, drain: float) -> bool:
     return waited * max(drain, allowed) > allowed * max(allowed, 0)
 
 
-def is_urgent(waited: float, allowed: float, drain: float) -> bool:
-    """True if a waiter's time is nearly up, although the whole queue fits. Its kind then goes first.
+class Claim(NamedTuple):
+    """What a kind that has waiters brings to the choice of the next one."""
 
-    Equal shares alone would let the most frequent kind of a load that fits wait for too long.
+    use: float
+    allowed: float
+    until: float
+    """For how long its first waiter may wait, and until when."""
+
+
+def next_kind(claims: Mapping[K, Claim], equal_share: float, drain: float) -> K:
+    """The kind with the least use, unless all have had an equal share and the queue fits: then the earliest deadline.
+
+    Shares alone would let the most frequent kind of a load that fits wait for too long.
     """
-    return drain <= allowed <= MARGIN * waited
+    least = min(claims, key=lambda kind: claims[kind].use)
+    if claims[least].use < equal_share or any(claim.allowed < drain for claim in claims.values()):
+        return least
+    return min(claims, key=lambda kind: claims[kind].until)

@@ -11,7 +11,7 @@ from flaredb.client.core.retry import overloaded
 from flaredb.client.core.steps import Admit
 from flaredb.client.core.txn.admission.kinds import name_of
 from flaredb.client.core.txn.admission.limiter import Limiter, LoopLimiter, StoreLimiter
-from flaredb.client.core.txn.admission.line import Permit
+from flaredb.client.core.txn.admission.line import Permit, Stage
 from flaredb.client.core.txn.admission.rows import RowPermit, overloaded_row
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.runtime.plan_driver import CROWD, PlanDriver, PlanRun, closed_error
@@ -37,7 +37,6 @@ class Admission:
         self._driver, self._core, self._links = driver, core, links
         self._loop = asyncio.get_running_loop()
         self._calls = LoopLimiter(CROWD, core.now_ms, self._wake)
-        self.charge = self._calls.charge
         self._stores: dict[tuple[int, int], StoreLimiter] = {}
         self._rows: dict[tuple[bytes, int], Limiter] = {}
         """By store or key, and by tag."""
@@ -68,8 +67,8 @@ class Admission:
         if permit.is_exempt or (line is not None and line.limiter is not self._calls):  # or a fallback runs it
             run.tag = permit.tag
             run.answered(False)
-        elif line is not None and permit.is_admitted:
-            self.charge(permit.tag)
+        elif permit.stage in (Stage.RUNNING, Stage.OVER):
+            self._calls.charge(permit)
             permit.notice_departure(self._core.now_ms())
             self._begin(permit, run)
         elif self._is_closed or not (type(permit) is RowPermit or driver.admits(driver.queued - 1)):
@@ -77,7 +76,7 @@ class Admission:
         else:
             driver.queued += 1
             permit.waiters.append(partial(self._end_wait, step, run))
-            if line is None:
+            if permit.stage is Stage.NEW:
                 permit.due_ms, permit.is_given_up = step.due_ms, run.answer.done
                 self._limiter_for(permit, run).join(permit)
                 self._core.overload.note_queue(self._calls.waiting > 0)
@@ -127,6 +126,7 @@ class Admission:
 
     def send(self, permit: Permit, run: PlanRun) -> None:
         """Send a request of an admitted call, or let it wait for a store that is behind."""
+        self._calls.charge(permit)
         self._last_store_id = run.step.route.store_id
         first, followers = self._held.get(permit, (None, []))
         if first is not None and (first.answer.done == run.answer.done or _are_prewrites(first, run)):

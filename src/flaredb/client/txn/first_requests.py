@@ -7,13 +7,15 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+from flaredb.client.core.txn.admission.kinds import name_of
 from flaredb.client.core.txn.admission.limiter import Limiter
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
 from flaredb.client.runtime.plan_driver import PlanRun
 from flaredb.client.runtime.rescue import RoutedCall
-from flaredb.model.load_control import LATE_SHARE, MARGIN, MEMORY_MS, SHORT_WAIT
+from flaredb.model.call_kinds import tag_of
+from flaredb.model.load_control import LATE_SHARE, MARGIN, SHORT_WAIT
 from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
@@ -66,12 +68,10 @@ class FirstRequest(RoutedCall):
         """When the store must let the request in at the latest, for its call to be over by ``end_ms``."""
         left_ms, permit = end_ms - self._asked_ms, self._permit
         assert permit.line is not None
-        rest = permit.line.rest
-        if permit.has_reruns and self._asked_ms > rest.learned_ms + MEMORY_MS:
-            rest = permit.line.limiter.rest
-        needed_ms = 2 * self._links.last_delay_ms(self._store_id) + (rest.ms or 0)  # the request, and its response
+        rest_ms = permit.line.durations_for(permit, self._asked_ms).rest.ms
+        needed_ms = 2 * self._links.last_delay_ms(self._store_id) + rest_ms  # the request, and its response
         reserve_ms = max(MARGIN * needed_ms, needed_ms + SHORT_WAIT * left_ms)
-        if permit.has_reruns and rest.ms is None:
+        if permit.has_reruns and not rest_ms:
             reserve_ms = LATE_SHARE * left_ms
         return self._asked_ms + int(max(left_ms - reserve_ms, SHORT_WAIT * left_ms))
 
@@ -82,6 +82,7 @@ class FirstRequest(RoutedCall):
         place.call, place.tag, place.cancellations, place.due_ms = permit, permit.tag, permit.cancellations, self.due_ms
         end_ms = place.arrived_ms + place.limit_ms(self._limiter.now_ms())
         place.reserve_ms = max(end_ms - self._latest_ms(end_ms), 0)
+        place.is_given_up = self._run.is_given_up
         place.waiters.append(self._send)
         self._limiter.join(place)
 
@@ -94,8 +95,9 @@ class FirstRequest(RoutedCall):
             self._end(_OUTDATED, _OUTDATED)
         else:
             self._until_ms = min(self._latest_ms(place.arrived_ms + place.limit_ms(now_ms)), self._fresh_ms)
-            if shortest_ms := place.cancellations.limits_ms(now_ms)[0]:  # or a patient one would always be the last
-                self._until_ms = min(self._until_ms, now_ms + shortest_ms)
+            if 0 < place.cancellations.limits_ms(now_ms)[1] <= now_ms - place.arrived_ms:
+                # It has outlasted the cancelled calls, so it has another time limit, and is of another kind.
+                self.tag = self._run.tag = self._permit.tag = tag_of(f"patient {name_of(place.kind)}", 0)
             self.wait_ms = max(min(self._until_ms - now_ms, MS_MAX), 1)
             self._links.send(self._store_id, self)
 

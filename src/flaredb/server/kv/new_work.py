@@ -18,6 +18,7 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
+from flaredb.model.queue_order import next_kind
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
@@ -172,9 +173,10 @@ class NewWork:
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
         queued = sum(share.waiting * share.cost(self._mean_cost) for share in waiting.values())
         drain_s = MEMORY_SECONDS * queued / (self._own_work + 1)
-        urgent = {tag: share for tag, share in waiting.items() if share.is_urgent(now_s, drain_s)}
-        while waiting:
-            tag = min(urgent or waiting, key=lambda each: waiting[each].work)
+        equal_share = self._own_work / max(len(self._shares), 1)
+        claims = {tag: share.claim() for tag, share in waiting.items()}
+        while claims:
+            tag = next_kind(claims, equal_share, drain_s)
             is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
             if not is_long or _has_room_for_long_read(reading, tag):
                 if not self._pace.admits(share.cost(self._mean_cost)):
@@ -184,12 +186,10 @@ class NewWork:
                 self._count(request, calls=1)
                 reading.update((tag,) * is_long)
                 if share.waiting:
-                    if not share.is_urgent(now_s, drain_s):
-                        urgent.pop(tag, None)
+                    claims[tag] = share.claim()
                     continue
-            urgent.pop(tag, None)
-            del waiting[tag]
-        return admitted, gone, bool(waiting)
+            del claims[tag]
+        return admitted, gone, bool(claims)
 
     def _long_reads(self) -> Sequence[Request]:
         return () if self.core is None else [*self.core.long_reads(), *self.waiting_reads()]

@@ -11,7 +11,7 @@ import math
 
 from flaredb.model.load_control import FEW, LONG_MEMORY_MS
 
-ROUND_SECONDS, ROUND_SECONDS_MAX = 0.02, 0.06
+ROUND_SECONDS, ROUND_SECONDS_MAX = 0.02, 0.04
 """Bounds of the target: how much of a round the admitted calls should take."""
 
 

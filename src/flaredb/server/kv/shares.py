@@ -11,7 +11,7 @@ from operator import attrgetter
 
 from flaredb.model.commands import Request
 from flaredb.model.load_control import AVERAGED, FEW, LATE_SHARE, MEMORY_MS, STANDING_MS
-from flaredb.model.queue_order import is_passed_over, is_urgent
+from flaredb.model.queue_order import Claim, is_passed_over
 
 MEMORY_SECONDS = MEMORY_MS / 1000
 
@@ -80,10 +80,10 @@ class Share:
     def _first_stream(self) -> object:
         return min(self.queues, key=lambda each: self.queues[each][0].until_s)
 
-    def is_urgent(self, now_s: float, drain_s: float) -> bool:
+    def claim(self) -> Claim:
         """See model/queue_order.py. Pre: a request waits."""
         first = self.queues[self._first_stream()][0]
-        return is_urgent(now_s - first.since_s, first.until_s - first.since_s, drain_s)
+        return Claim(self.work, first.until_s - first.since_s, first.until_s)
 
     def take_next(self, now_s: float, drain_s: float) -> Request:
         """The request with the least time left, if the whole queue drains in time. Otherwise the streams take turns."""

@@ -29,7 +29,7 @@ from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Immediate, Plan, T
 from flaredb.client.core.txn import range_deletes
 from flaredb.client.core.txn.admission.kinds import callers
-from flaredb.client.core.txn.admission.line import Permit
+from flaredb.client.core.txn.admission.line import Permit, Stage
 from flaredb.client.core.txn.admission.permits import admit_part
 from flaredb.client.core.txn.cluster.expiry import expiry_of, expiry_read, require_expiry, seconds_left
 from flaredb.client.core.txn.commit import stages
@@ -124,11 +124,11 @@ class TxnOperations:
     def admitted(self, plan: Plan[T], timeout: Timeout = None) -> Plan[T]:
         """One of its plans, behind the transaction's admission if it needs that."""
         permit, txn = self.permit, self.txn
-        if permit is None or permit.is_over or type(plan) is Immediate or not self.is_open:
+        if permit is None or permit.stage is Stage.OVER or type(plan) is Immediate or not self.is_open:
             return plan
-        if permit.line is None and not permit.has_reruns:  # a decorator may have opened the block, in a task of its own
+        if permit.stage is Stage.NEW and not permit.has_reruns:  # a decorator may have opened it, in a task of its own
             permit.kind = callers()
-        if permit.line is None and txn.limit is None:
+        if permit.stage is Stage.NEW and txn.limit is None:
             permit.arrived_ms = self.core.now_ms()
         due_ms = txn.limit.ms if txn.limit and timeout is None else self.for_call(None, timeout)._deadline_ms()
         return admit_part(self.core, permit, plan, due_ms, txn)
@@ -627,7 +627,7 @@ class TxnOperations:
         """Give all writes and locks up."""
         self.leave()  # in case the caller is interrupted before the plan runs
         plan = stages.roll_back(self.core, self.txn, self._retries)
-        return self.admitted(plan) if self.permit is not None and self.permit.is_admitted else plan
+        return self.admitted(plan) if self.permit is not None and self.permit.stage is Stage.RUNNING else plan
 
     def withdraw(self) -> Plan[None]:
         """Let a commit whose caller has left stop waiting for an overloaded key."""

@@ -7,36 +7,22 @@ slow links, slow functions, locks and failed stores alone hold nothing back.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
-from operator import attrgetter
+from collections.abc import Callable
 
-from flaredb.client.core.txn.admission.line import Line, Permit, RestTime
-from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, TICK_MS
+from flaredb.client.core.txn.admission.line import Durations, Line, Permit, Stage
+from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, STANDING_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS
+from flaredb.model.queue_order import next_kind
 
 GROWTH = 1.05
 """A limit that is near what the loop can bear grows by this factor and by one call in each tick."""
 
-LIGHT_SHARE = 0.5
-"""A kind is light if it would get all that it uses even if the kinds shared only this part of their present use."""
-
 WINDOW_MIN = 16
 """So many first requests of a kind may always wait at a store, whose queue sees the deadlines of all clients."""
 
-_USE = attrgetter("use_ms")
-
-
-def _light_use(uses: Iterable[float]) -> float:
-    """The use below which a kind is light: the level of a max-min fair division."""
-    ordered = sorted(uses, reverse=True)
-    left = LIGHT_SHARE * sum(ordered)
-    while ordered and ordered[-1] * len(ordered) < left:
-        left -= ordered.pop()
-    return left / max(len(ordered), 1)
-
 
 class Limiter:
-    """Lets up to ``limit`` permits run at once. The others wait, and the kind with the least use is next.
+    """Lets up to ``limit`` permits run at once. The others wait, in the order of model/queue_order.py.
 
     The owner calls ``advance`` regularly, and whenever ``on_room`` asks for it. All of this happens on one event loop.
     """
@@ -48,21 +34,22 @@ class Limiter:
         self.lines: dict[int, Line] = {}
         """By tag."""
         self.waiting = 0
-        self._light_ms = 0.0
-        """The use below which a kind is light."""
-        self.rest = RestTime()
-        """That of all transactions. It stands in for a kind that has had none lately."""
+        self.cost_ms = 0.0
+        """The loop's time for a call of any kind, on average. It stands in for a kind that has ended none."""
+        self._equal_ms = 0.0
+        """An equal share of the kinds' use."""
+        self.durations = Durations()
+        """Those of all transactions. They stand in for a kind that has had none lately."""
 
     def join(self, permit: Permit) -> None:
         """Admit a permit, or queue it."""
         now_ms = self.now_ms()
         if (line := self.lines.get(permit.tag)) is None:
             line = self.lines[permit.tag] = Line(self, now_ms)
-        permit.line, permit.has_left, line.used_ms = line, False, now_ms
-        if self._has_room() and not self.waiting and now_ms < permit.due_ms:
+        permit.stage, permit.line, permit.has_left, line.used_ms = Stage.WAITING, line, False, now_ms
+        is_next = (self._has_room() and not self.waiting) or (self._may_borrow(line) and not line.waiting)
+        if is_next and now_ms < permit.due_ms:
             self._admit(permit, now_ms)
-        elif permit.is_single and line.use_ms < self._light_ms:  # transactions could hold all places for too long
-            self._admit(permit, now_ms, needs_place=False)
         else:
             self.waiting += 1
             line.add(permit)
@@ -70,28 +57,33 @@ class Limiter:
     def _has_room(self) -> bool:
         return len(self.running) + 1 <= self.limit
 
+    def _may_borrow(self, line: Line) -> bool:
+        """Others can hold all places for long, so a kind below an equal share may borrow some, for little work."""
+        return line.use_ms < self._equal_ms and line.running * line.cost_ms < STANDING_MS
+
     def advance(self) -> None:
         """Refuse the permits that cannot finish any more, and admit others while there is room."""
         now_ms, lines = self.now_ms(), list(self.lines.values())
-        for line in lines if self.waiting else ():
+        for line in lines:
             line.fade(now_ms)
             while (permit := line.take_overdue(now_ms)) is not None:
                 self.waiting -= 1
                 permit.tell(False)
-        self._light_ms = _light_use(map(_USE, lines)) if self.waiting else 0
         rate = sum(line.served_per_ms for line in lines)
         drain_ms = self.waiting / rate if rate else math.inf
-        while self._has_room() and (lines := [line for line in lines if line.waiting]):
-            line = min([it for it in lines if it.is_urgent(now_ms, drain_ms)] or lines, key=_USE)
+        while claims := {
+            it: it.claim(now_ms) for it in lines if it.waiting and (self._has_room() or self._may_borrow(it))
+        }:
+            line = next_kind(claims, self._equal_ms, drain_ms)
             self.waiting -= 1
             self._admit(line.take_next(now_ms, drain_ms), now_ms)
 
-    def _admit(self, permit: Permit, now_ms: int, needs_place: bool = True) -> None:
-        if not permit.notice_departure(now_ms):
-            if needs_place:
-                self.running[permit] = None
-            permit.is_admitted, permit.admitted_ms = True, now_ms
-        permit.tell(permit.is_admitted)
+    def _admit(self, permit: Permit, now_ms: int) -> None:
+        assert permit.line is not None
+        if is_admitted := not permit.notice_departure(now_ms):
+            self.running[permit], permit.admitted_ms = None, now_ms
+            permit.line.calls, permit.line.running = permit.line.calls + 1, permit.line.running + 1
+        permit.tell(is_admitted)
 
     def release(self, permit: Permit) -> None:
         """Learn from a permit that has ended, and free its place."""
@@ -101,11 +93,17 @@ class Limiter:
         took_ms = (now_ms - permit.admitted_ms) / (1 if permit.has_reruns else max(permit.plans, 1))
         permit.line.learn(permit, took_ms, now_ms)
         if permit.has_reruns:
-            self.rest.learn(permit, now_ms)
+            self.durations.learn(permit, took_ms, now_ms)
         self._adapt(permit, took_ms, now_ms)
-        self.running.pop(permit, None)
+        if permit in self.running:
+            self._free(permit)
         if self.waiting:
             self._on_room(self)
+
+    def _free(self, permit: Permit) -> None:
+        assert permit.line is not None
+        del self.running[permit]
+        permit.line.running -= 1
 
     def _adapt(self, _permit: Permit, _took_ms: float, _now_ms: int, /) -> None:
         """Adjust the limit to a permit that ends."""
@@ -127,7 +125,7 @@ class Limiter:
     def forget(self, now_ms: int) -> None:
         """Drop idle lines, and the places of permits past their deadline, which may never be ended."""
         while self.running and (oldest := next(iter(self.running))).due_ms < now_ms:
-            del self.running[oldest]
+            self._free(oldest)
         for tag in [tag for tag, it in self.lines.items() if not it.waiting and now_ms > it.used_ms + LONG_MEMORY_MS]:
             del self.lines[tag]
 
@@ -149,17 +147,18 @@ class LoopLimiter(Limiter):
         self._charges_ms: list[int] = []
         """Those since the last tick."""
 
-    def _admit(self, permit: Permit, now_ms: int, needs_place: bool = True) -> None:
+    def _admit(self, permit: Permit, now_ms: int) -> None:
         self._charged_ms = self.now_ms()  # it has had no part in what ran before
-        super()._admit(permit, now_ms, needs_place)
+        super()._admit(permit, now_ms)
 
-    def charge(self, tag: int) -> None:
-        """Note that the code of a kind has run. A full loop has spent the time since the last such note on it."""
+    def charge(self, permit: Permit) -> None:
+        """Note that the code of a call has run. A full loop has spent the time since the last such note on it."""
         since_ms, self._charged_ms = self._charged_ms, self.now_ms()
         if self._charged_ms > since_ms and self.running:
             self._charges_ms.append(self._charged_ms - since_ms)
-        if self.waiting and tag in self.lines:
-            self.lines[tag].use_ms += self._charged_ms - since_ms
+            if permit.line is not None:
+                permit.spent_ms += self._charged_ms - since_ms
+                permit.line.spent_ms += self._charged_ms - since_ms
 
     def tick(self, delay_ms: int) -> None:
         """Follow the delay of the event loop. As in CoDel, only a delay that lasts counts.
@@ -174,7 +173,10 @@ class LoopLimiter(Limiter):
             self.limit = max(min(self.limit, fitting), FEW)
         else:
             growth = GROWTH if has_late_calls or delay_ms >= BEHIND_MS else 2
-            self.limit = max(self.limit, growth * len(self.running) + 1)
+            self.limit = max(self.limit, growth * min(len(self.running), self.limit) + 1)
+        lines = self.lines.values()
+        self.cost_ms = sum(line.ended_ms for line in lines) / (sum(line.ended for line in lines) or 1)
+        self._equal_ms = sum(line.calls * line.cost_ms for line in lines) / (len(lines) or 1)
 
     def _adapt(self, permit: Permit, took_ms: float, now_ms: int, /) -> None:
         if self._is_behind and (permit.has_failed or took_ms > LATE_SHARE * permit.limit_ms(permit.arrived_ms)):

@@ -6,78 +6,91 @@ import math
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Callable, Hashable
+from enum import Enum, auto
 from operator import attrgetter
 from typing import Protocol
 
 from flaredb.model.load_control import AVERAGED, LATE_SHARE, MARGIN, MEMORY_MS
 from flaredb.model.observed_timeouts import ObservedTimeouts
-from flaredb.model.queue_order import is_urgent
+from flaredb.model.queue_order import Claim
 
 _DUE, _ARRIVED = attrgetter("due_ms"), attrgetter("arrived_ms")
+
+
+class Stage(Enum):
+    """Where a permit is. It passes the stages in this order, except that a refusal makes it NEW again."""
+
+    NEW = auto()
+    WAITING = auto()
+    RUNNING = auto()
+    OVER = auto()
 
 
 class Permit:
     """A claim to a place at a limiter: of a call or transaction, of a first request, or of a request for a hot row."""
 
-    line: Line | None = None
-    """Where it waits or runs. None before it has joined one, and after that has refused it."""
+    # ------------------------------------------------ what it is for; fixed before it joins a line
 
     tag = 0
-    """Of its kind, once it has asked for admission (model/call_kinds.py)."""
-
-    cancellations = ObservedTimeouts()
-    """After how long the callers of its kind have lately cancelled, which stands in for a limit that was not stated."""
-
-    call: Permit | None = None
-    """For a first request or a row: the permit of the whole call."""
-
-    is_exempt = False
-    """Its call continues work, so it joins no line, and only carries that work's tag."""
+    """Of its kind (model/call_kinds.py)."""
 
     key: bytes | None = None
     """That of a single call or of a row."""
 
-    is_single = False
-    """It belongs to a call of the database, and not to a transaction of the program."""
+    call: Permit | None = None
+    """For a first request or a row: the permit of the whole call."""
+
+    is_single = has_reruns = False
+    """Whether it belongs to a call of the database; and whether to run_transaction. Otherwise it is a block's."""
 
     ends_early = False
     """Its snapshot or scan may stay open for long, or never be ended, so it counts only until its first read."""
 
-    due_ms = admitted_ms = accepted_ms = 0
-    """Its deadline, when it was admitted, and by when a store that is behind has let its call in."""
+    is_exempt = False
+    """Its call continues work, so it stays NEW, and only carries that work's tag."""
 
-    reserve_ms = 0
-    """How much of the time until its deadline is needed after its place."""
+    due_ms = reserve_ms = 0
+    """Its deadline, and how much of the time until then is needed after its place."""
 
     margin = MARGIN
     """It is expected to need so many times the usual time of its line."""
 
+    cancellations = ObservedTimeouts()
+    """After how long the callers of its kind have lately cancelled, which stands in for a limit that was not stated."""
+
+    # ------------------------------------------------ its way through the limiter
+
+    stage = Stage.NEW
+
+    line: Line | None = None
+    """Where it waits or runs, unless it is NEW."""
+
+    admitted_ms = accepted_ms = 0
+    """When it was admitted, and by when a store that is behind has let its call in."""
+
     waited_ms = 0
     """See take_wait_ms."""
 
-    is_admitted = is_over = False
-    """Whether it has got a place; and whether it has given that back."""
+    # ------------------------------------------------ what its call has done
 
-    is_given_up: Callable[[], bool] = bool
-    """Whether the caller of its running plan has left."""
-
-    has_reruns = may_rerun = False
-    """Whether it belongs to run_transaction; and whether its attempt has lost a conflict, so that another follows."""
-
-    is_deferred = False
-    """A store has refused a call of its attempt, whose own timeout is shorter than that of all attempts."""
-
-    has_left = False
-    """It was noticed that its caller has left."""
-
-    has_failed = False
-    """One of its plans has run out of time, was refused, or was left by its caller. A rollback does not change that."""
+    plans = spent_ms = 0
+    """How many plans it has begun, one for each call of a transaction; and their time on the client's loop."""
 
     has_written = False
     """It has sent more than reads, so it may hold locks."""
 
-    plans = 0
-    """How many plans it has begun. A transaction has one for each of its calls."""
+    is_given_up: Callable[[], bool] = bool
+    has_left = False
+    """Whether the caller of its running plan has left; and whether that was noticed."""
+
+    has_failed = False
+    """One of its plans has run out of time, was refused, or was left by its caller. A rollback does not change that."""
+
+    may_rerun = False
+    """Its attempt has lost a conflict or was deferred, so another follows."""
+
+    is_deferred = False
+    """A store has refused a call of its attempt, whose own timeout is shorter than that of all attempts."""
 
     def __init__(self, kind: Hashable, arrived_ms: int) -> None:
         self.kind, self.arrived_ms = kind, arrived_ms
@@ -108,41 +121,57 @@ class Permit:
 
     def end_plan(self, is_last: bool) -> None:
         """Note that a plan has ended. The last one frees the place."""
-        if (line := self.line) is None or not self.is_admitted:
+        if (line := self.line) is None or self.stage is Stage.WAITING:
             return
         self.notice_departure(line.limiter.now_ms())
         self.is_given_up = bool
-        if is_last and not self.is_over:
-            self.is_over = True
+        if is_last and self.stage is Stage.RUNNING:
+            self.stage = Stage.OVER
             line.limiter.release(self)
 
     def tell(self, is_admitted: bool) -> None:
         """End its wait."""
         waiters, self.waiters = self.waiters, []
+        self.stage = Stage.RUNNING if is_admitted else Stage.NEW
         if not is_admitted:  # the next call of its transaction may ask again
             self.line, self.is_given_up = None, bool
         for waiter in waiters:
             waiter(is_admitted)
 
 
-class RestTime:
-    """The average time that calls need after a store that is behind has let them in."""
+class Duration:
+    """The average time that calls have lately needed for something."""
 
-    ms: float | None = None
+    ms = 0.0
+    """0: unknown."""
+
     learned_ms = 0
 
-    def learn(self, permit: Permit, now_ms: int) -> None:
-        """Note that a call has ended. The older the average is, the less it counts."""
-        took_ms, known_ms = now_ms - permit.accepted_ms, self.ms or 0
-        if permit.accepted_ms and (took_ms > known_ms or not permit.has_failed):
-            kept = 0 if self.ms is None else min(math.exp((self.learned_ms - now_ms) / MEMORY_MS), 1 - 1 / AVERAGED)
-            self.ms, self.learned_ms = took_ms + (known_ms - took_ms) * kept, now_ms
+    def learn(self, took_ms: float, has_failed: bool, now_ms: int) -> None:
+        """Note that a call has ended. One that has failed would have needed longer, so it cannot lower the average."""
+        if took_ms > self.ms or not has_failed:
+            kept = min(math.exp((self.learned_ms - now_ms) / MEMORY_MS), 1 - 1 / AVERAGED) if self.ms else 0
+            self.ms, self.learned_ms = max(took_ms + (self.ms - took_ms) * kept, 1), now_ms
+
+
+class Durations:
+    """What calls need after their admission, and after a store that is behind has let them in."""
+
+    def __init__(self) -> None:
+        self.needed, self.rest = Duration(), Duration()
+
+    def learn(self, permit: Permit, took_ms: float, now_ms: int) -> None:
+        """Note that a permit has ended."""
+        self.needed.learn(took_ms, permit.has_failed, now_ms)
+        if permit.accepted_ms:
+            self.rest.learn(now_ms - permit.accepted_ms, permit.has_failed, now_ms)
 
 
 class Places(Protocol):
     """What a line needs of its limiter (limiter.py)."""
 
-    rest: RestTime
+    durations: Durations
+    cost_ms: float
     now_ms: Callable[[], int]
 
     def release(self, permit: Permit) -> None:
@@ -156,13 +185,15 @@ class Line:
         self.limiter = limiter
         self.waiting: deque[Permit] = deque()
         """In the order of the deadlines."""
+        self.running = 0
+        """How many places it holds."""
         self.used_ms = self._faded_ms = now_ms
         """When a permit last joined or ended."""
-        self.use_ms = self._served = self._span_ms = 0.0
-        """Within MEMORY_MS: the loop's time that its calls took, the permits that succeeded, and all time."""
-        self._needed_ms = 0.0
-        """The average time that a permit needs after its admission; 0: unknown."""
-        self.rest = RestTime()
+        self.calls = self._served = self._span_ms = 0.0
+        """Within MEMORY_MS: the permits that were admitted, those that succeeded, and all time."""
+        self.spent_ms = self.ended_ms = self.ended = 0.0
+        """Likewise: the loop's time for all of its calls, that for those which have ended, and their number."""
+        self._durations = Durations()
 
     def add(self, permit: Permit) -> None:
         """Queue a permit."""
@@ -172,21 +203,42 @@ class Line:
             self.waiting.append(permit)
 
     @property
+    def cost_ms(self) -> float:
+        """The loop's time for one of its calls: as for those that have ended, or more if those that run show that."""
+        known_ms = self.ended_ms / self.ended if self.ended else self.limiter.cost_ms
+        return max(known_ms, self.spent_ms / max(self.calls, 1))
+
+    @property
+    def use_ms(self) -> float:
+        """The loop's time for its recent calls and the next one."""
+        return (self.calls + 1) * self.cost_ms
+
+    @property
     def served_per_ms(self) -> float:
         """The recent rate of its successes."""
         return self._served / max(self._span_ms, 1)
 
-    def _allowed_ms(self, now_ms: int) -> float:
-        return self.waiting[0].limit_ms(now_ms) - self.waiting[0].reserve_ms - self.waiting[0].margin * self._needed_ms
+    def durations_for(self, permit: Permit, now_ms: int) -> Durations:
+        """Those of its kind. A transaction whose kind has had none lately goes by all transactions."""
+        is_stale = permit.has_reruns and now_ms > self._durations.needed.learned_ms + MEMORY_MS
+        return self.limiter.durations if is_stale else self._durations
 
-    def is_urgent(self, now_ms: int, drain_ms: float) -> bool:
+    def _needed_ms(self, now_ms: int) -> float:
+        return self.durations_for(self.waiting[0], now_ms).needed.ms
+
+    def _allowed_ms(self, now_ms: int) -> float:
+        oldest = self.waiting[0]
+        return oldest.limit_ms(now_ms) - oldest.reserve_ms - oldest.margin * self._needed_ms(now_ms)
+
+    def claim(self, now_ms: int) -> Claim:
         """See model/queue_order.py. Pre: a permit waits."""
-        return is_urgent(now_ms - self.waiting[0].arrived_ms, self._allowed_ms(now_ms), drain_ms)
+        allowed_ms = self._allowed_ms(now_ms)
+        return Claim(self.use_ms, allowed_ms, self.waiting[0].arrived_ms + allowed_ms)
 
     def take_next(self, now_ms: int, drain_ms: float) -> Permit:
         """The oldest of the permits that can all be served in time. ``drain_ms`` is that of all kinds together."""
         waiting, at = self.waiting, 0
-        if self._needed_ms:
+        if self._needed_ms(now_ms):
             allowed_ms = self._allowed_ms(now_ms)
             at = bisect_left(waiting, now_ms - allowed_ms, key=_ARRIVED)
             if drain_ms > allowed_ms:
@@ -200,20 +252,20 @@ class Line:
         """A permit that has far less time left than it would need. It has waited for a while in any case."""
         if self.waiting:
             end_ms = (oldest := self.waiting[0]).due_ms - oldest.reserve_ms
-            if end_ms - now_ms <= LATE_SHARE * min(self._needed_ms, end_ms - oldest.arrived_ms):
+            if end_ms - now_ms <= LATE_SHARE * min(self._needed_ms(now_ms), end_ms - oldest.arrived_ms):
                 return self.waiting.popleft()
         return None
 
     def fade(self, now_ms: int) -> None:
         """Let the past count less."""
         kept, self._faded_ms = math.exp((self._faded_ms - now_ms) / MEMORY_MS), now_ms
-        self.use_ms, self._served = self.use_ms * kept, self._served * kept
+        self.calls, self._served = self.calls * kept, self._served * kept
+        self.spent_ms, self.ended_ms, self.ended = self.spent_ms * kept, self.ended_ms * kept, self.ended * kept
         self._span_ms = MEMORY_MS - (MEMORY_MS - self._span_ms) * kept
 
     def learn(self, permit: Permit, took_ms: float, now_ms: int) -> None:
-        """Note that a permit has ended. One that has failed would have needed longer, so it cannot lower an average."""
+        """Note that a permit has ended."""
         self.fade(now_ms)
         self._served += not permit.has_failed
-        if took_ms > self._needed_ms or not permit.has_failed:
-            self._needed_ms += (max(took_ms, 1) - self._needed_ms) / (AVERAGED if self._needed_ms else 1)
-        self.rest.learn(permit, now_ms)
+        self.ended_ms, self.ended = self.ended_ms + permit.spent_ms, self.ended + 1
+        self._durations.learn(permit, took_ms, now_ms)
