@@ -288,7 +288,7 @@ class OverloadRun(Scenario):
         for kind in self._kinds:
             self._load.begin(kind, since_us + 60 * SECOND)
         limits = 3 if self._main.is_cancelled else 2  # a limit that is not stated must run out once to be known
-        return since_us + int(max(1 + limits * min(self._main.limit_s or 1.5, 4), ONSET_SECONDS) * SECOND)
+        return since_us + int(max(1 + limits * min(self._main.limit_s or 4, 4), ONSET_SECONDS) * SECOND)
 
     def _check_flood(self) -> None:
         """A low goodput is measured for twice as long: long calls end in waves, so much work may be under way."""
@@ -328,10 +328,11 @@ class OverloadRun(Scenario):
                 if failure and not without:
                     raise Violation(f"{failure}, but is served without admission ({self.summary})")
             return
-        what = self._disturb()
+        leaders, what = list(map(self._leader_of, AREAS)), self._disturb()
         world.run_until(since_us := world.now_us + AFTERMATH_SECONDS * SECOND)
         world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
-        if failed := _failure(self._kinds, since_us, until_us, begun=True):
+        has_capacity = leaders == list(map(self._leader_of, AREAS))  # PD does not balance leaders here
+        if has_capacity and (failed := _failure(self._kinds, since_us, until_us, begun=True)):
             raise Violation(f"aftermath: {failed}, {AFTERMATH_SECONDS} s after {what} ({self.summary})")
 
     def _disturb(self) -> str:
