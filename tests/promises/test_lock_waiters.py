@@ -131,6 +131,25 @@ def test_an_overloaded_row_keeps_its_rate_and_serves_patient_callers(work, clien
         rig.wait(2)
 
 
+def test_a_rare_kind_gets_its_turn_at_a_row_that_patient_callers_flood():
+    async def hold(txn):
+        await txn.increment(HOT)
+        await asyncio.sleep(0.05)
+
+    def flood(db, timeout):
+        return db.run_transaction(hold, pessimistic=True, timeout=timeout)
+
+    def rare(db, timeout):
+        return db.run_transaction(lambda txn: txn.increment(HOT), pessimistic=True, timeout=timeout)
+
+    with Overload(4, Costs()) as rig:
+        rig.offer(flood, 30, 14, 10, clients=rig.clients[:3])
+        rig.wait(8)
+        ended = rig.offer(rare, 1, 4, 2, cancels=True, clients=rig.clients[3:])
+        rig.wait(6)
+        assert [each.error for each in ended] == [None] * 4
+
+
 def test_a_refusal_names_the_hot_row_and_other_rows_do_not_wait():
     def buy(key):
         async def work(txn):

@@ -22,6 +22,10 @@ LONG_QUEUE = 32
 """Up to this length, waiters that hold other locks are woken too, so that the deadlock detector learns the new holder.
 In a longer queue, it does so only when their waits expire."""
 
+TURN_AFTER_MS = 500
+"""A kind gets its turn once a waiter has waited so long, or for half of its time. It would else wait as long as another
+kind, whose flood may be hidden in its clients' lines."""
+
 REMEMBERED_MAX = 8_192
 
 
@@ -126,8 +130,8 @@ class LockQueues:
             kinds.setdefault(waiter.tag, []).append((pending, waited_ms, allowed_ms))
         row.served_ms = {tag: row.served_ms.get(tag, 0) for tag in kinds}
         kind = kinds[min(kinds, key=row.served_ms.__getitem__)]
-        if is_in_time:  # but a flood that is hidden in its clients' lines would always have the oldest transaction
+        if is_in_time:
             oldest, waited_ms, allowed_ms = kind[0]
-            return oldest if waited_ms > LATE_SHARE * allowed_ms else queue[0]
+            return oldest if waited_ms > min(LATE_SHARE * allowed_ms, TURN_AFTER_MS) else queue[0]
         drain_ms = len(kind) * len(kinds) * row.turn_ms
         return next((each for each, *times in kind if not is_passed_over(times[0], times[1], drain_ms)), kind[-1][0])
