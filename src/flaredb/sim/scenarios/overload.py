@@ -267,9 +267,8 @@ class OverloadRun(Scenario):
         elif self._bottleneck == "follower":
             main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
-            # admission.md says which loads are not covered.
-            most = 0.45 if main.is_short_lived or main.call == "report" else 0.6 if main.functions > 1 else 1
-            share = min(rng.choice((0.3, 0.6, 0.75)), most)
+            is_uneven = main.functions > 1 or main.is_short_lived or main.call == "report" or len(self._full) > 1
+            share = min(rng.choice((0.3, 0.6, 0.75)), 0.45 if is_uneven else 1)  # admission.md has these limits
             wait_s = share * min(main.limit_s or 5, 5)
             main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
         else:
@@ -307,18 +306,20 @@ class OverloadRun(Scenario):
             for call in kind.between(since_us, until_us):
                 if call.error or _took_s(call) > kind.alone_s + IDLE_WAIT_SECONDS:
                     raise Violation(f"idle waiting: {_told(kind, call)}, but needs nothing full ({self.summary})")
-        promised = [it for it in self._lights if (it.limit_s or math.inf) >= self._fair_limit_s(it)]
-        if failed := _failure(promised, since_us, until_us):
+        if failed := _failure(self._promised(self._lights), since_us, until_us):
             raise Violation(f"unfair shares: {failed}, but needs less than an equal share ({self.summary})")
 
-    def _fair_limit_s(self, kind: Kind) -> float:
-        return max(FAIR_LIMIT_SECONDS, FAIR_SLOWDOWN * kind.alone_s) if self._bottleneck in ("stores", "client") else 0
+    def _promised(self, kinds: list[Kind]) -> list[Kind]:
+        """The kinds, without the light ones whose limit is too short for a saturated store or client."""
+        slowed = self._lights if self._bottleneck in ("stores", "client") else []
+        least_s = {it: max(FAIR_LIMIT_SECONDS, FAIR_SLOWDOWN * it.alone_s) for it in slowed}
+        return [it for it in kinds if (it.limit_s or math.inf) >= least_s.get(it, 0)]
 
     def _check_steady(self) -> None:
         world = self._world
         since_us = self._begin()
         world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
-        self.failures = [_failure([kind], since_us, until_us) for kind in self._kinds]
+        self.failures = [_failure([kind], since_us, until_us) for kind in self._promised(self._kinds)]
         if not self._has_admission:
             return
         self._check_others(since_us, until_us)
@@ -332,7 +333,7 @@ class OverloadRun(Scenario):
         world.run_until(since_us := world.now_us + AFTERMATH_SECONDS * SECOND)
         world.run_until(until_us := since_us + MEASURED_SECONDS * SECOND)
         has_capacity = leaders == list(map(self._leader_of, AREAS))  # PD does not balance leaders here
-        if has_capacity and (failed := _failure(self._kinds, since_us, until_us, begun=True)):
+        if has_capacity and (failed := _failure(self._promised(self._kinds), since_us, until_us, begun=True)):
             raise Violation(f"aftermath: {failed}, {AFTERMATH_SECONDS} s after {what} ({self.summary})")
 
     def _disturb(self) -> str:
