@@ -74,11 +74,32 @@ def test_a_computing_client_keeps_its_goodput_and_serves_its_gets(functions, loa
 @pytest.mark.parametrize(("call", "per_s", "limit_s"), [("get", 50, 0.3), ("transfer", 10, 1.5)])
 def test_a_computing_client_serves_light_calls_although_long_transactions_hold_all_places(call, per_s, limit_s):
     with Overload(1, Costs()) as rig:
-        rig.offer(endpoints(rig, 1, reads=30, compute_ms=5), 20, 8, 3)
-        rig.wait(5)
+        rig.offer(endpoints(rig, 1, reads=30, compute_ms=5), 20, 10, 3)
+        rig.wait(7)
         light = rig.offer(getattr(rig, call), per_s, 3, limit_s)
         rig.wait(6)
         assert_served(light)
+
+
+def test_a_burst_of_computing_transactions_does_not_inherit_the_limit_of_cheap_gets():
+    async def gather(db, call, count, timeout):
+        return await asyncio.gather(*(rig.timed(call(db, timeout)) for _ in range(count)))
+
+    with Overload(1, Costs()) as rig:
+        (client,) = rig.clients
+        rig.run(client, gather(client.db, rig.get, 2_000, 10))
+        rig.wait(1)
+        ended = rig.run(client, gather(client.db, endpoints(rig, 1, reads=1, compute_ms=5), 1_000, 4))
+        assert len(failures(ended)) < 400  # the loop has time for 800
+
+
+def test_patient_callers_stay_served_beside_a_flood_of_the_same_function_that_is_cancelled():
+    with Overload() as rig:
+        rig.offer(rig.transfer, 3 * CAPACITY, 16, 0.5, cancels=True)
+        rig.wait(4)
+        patient = rig.offer(rig.transfer, 3, 9, 3, cancels=True)
+        rig.wait(12)
+        assert_served(patient)
 
 
 def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():

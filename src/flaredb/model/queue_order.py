@@ -6,8 +6,10 @@ as soon as the excess has left.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple, TypeVar
+
+from flaredb.model.load_control import MARGIN
 
 K = TypeVar("K")
 
@@ -29,12 +31,17 @@ class Claim(NamedTuple):
     """For how long its first waiter may wait, and until when."""
 
 
-def next_kind(claims: Mapping[K, Claim], equal_share: float, drain: float) -> K:
-    """The kind with the least use, unless all have had an equal share and the queue fits: then the earliest deadline.
+def light_below(uses: Collection[float]) -> float:
+    """The use below which a kind is light. Kinds that all want more stay near the average, so none of them is."""
+    return sum(uses) / max(len(uses), 1) / MARGIN
+
+
+def next_kind(claims: Mapping[K, Claim], light_use: float, drain: float) -> K:
+    """The kind with the least use, unless none is light and the queue fits: then the one with the earliest deadline.
 
     Shares alone would let the most frequent kind of a load that fits wait for too long.
     """
     least = min(claims, key=lambda kind: claims[kind].use)
-    if claims[least].use < equal_share or any(claim.allowed < drain for claim in claims.values()):
+    if claims[least].use < light_use or any(claim.allowed < drain for claim in claims.values()):
         return least
     return min(claims, key=lambda kind: claims[kind].until)

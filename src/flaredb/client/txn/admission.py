@@ -65,6 +65,7 @@ class Admission:
         permit: Permit = step.permit
         line, driver = permit.line, self._driver
         if permit.is_exempt or (line is not None and line.limiter is not self._calls):  # or a fallback runs it
+            self._calls.charge(permit.call or permit)
             run.tag = permit.tag
             run.answered(False)
         elif permit.stage in (Stage.RUNNING, Stage.OVER):

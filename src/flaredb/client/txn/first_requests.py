@@ -82,7 +82,6 @@ class FirstRequest(RoutedCall):
         place.call, place.tag, place.cancellations, place.due_ms = permit, permit.tag, permit.cancellations, self.due_ms
         end_ms = place.arrived_ms + place.limit_ms(self._limiter.now_ms())
         place.reserve_ms = max(end_ms - self._latest_ms(end_ms), 0)
-        place.is_given_up = self._run.is_given_up
         place.waiters.append(self._send)
         self._limiter.join(place)
 
@@ -112,8 +111,8 @@ class FirstRequest(RoutedCall):
         return not self.wait_ms
 
     def is_unwanted(self) -> bool:
-        """True if the caller has left. Unlike its plan, a commit's permit knows that."""
-        return self._permit.notice_departure(self._limiter.now_ms())
+        """True if the caller has left. Unlike its plan, a commit's permit knows that. A rollback makes it forget."""
+        return self._permit.notice_departure(self._limiter.now_ms()) or self._run.is_given_up()
 
     def answered(self, outcome: Any) -> None:
         """See KvCall."""

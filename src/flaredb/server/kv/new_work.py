@@ -18,7 +18,7 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.load_control import AVERAGED, FEW, KINDS_MAX, LONG_MEMORY_MS, MEMORY_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS, OVERLOADED
-from flaredb.model.queue_order import next_kind
+from flaredb.model.queue_order import light_below, next_kind
 from flaredb.server.fair_queue.work import rolls_back, transaction_of
 from flaredb.server.kv.pace import ROUND_SECONDS, Pace
 from flaredb.server.kv.shares import MEMORY_SECONDS, Share, Waiter
@@ -173,10 +173,10 @@ class NewWork:
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
         queued = sum(share.waiting * share.cost(self._mean_cost) for share in waiting.values())
         drain_s = MEMORY_SECONDS * queued / (self._own_work + 1)
-        equal_share = self._own_work / max(len(self._shares), 1)
+        light_work = light_below([share.work for share in self._shares.values()])
         claims = {tag: share.claim() for tag, share in waiting.items()}
         while claims:
-            tag = next_kind(claims, equal_share, drain_s)
+            tag = next_kind(claims, light_work, drain_s)
             is_long = now_s < (share := waiting[tag]).long_read_s + LONG_MEMORY_SECONDS
             if not is_long or _has_room_for_long_read(reading, tag):
                 if not self._pace.admits(share.cost(self._mean_cost)):

@@ -10,12 +10,12 @@ import math
 from collections.abc import Callable
 
 from flaredb.client.core.txn.admission.line import Durations, Line, Permit, Stage
-from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, STANDING_MS, TICK_MS
+from flaredb.model.load_control import FEW, LATE_SHARE, LONG_MEMORY_MS, MARGIN, STANDING_MS, TICK_MS
 from flaredb.model.outcomes import BEHIND_MS
-from flaredb.model.queue_order import next_kind
+from flaredb.model.queue_order import light_below, next_kind
 
 GROWTH = 1.05
-"""A limit that is near what the loop can bear grows by this factor and by one call in each tick."""
+"""In each tick, the limit for the loop grows by this factor and by one call, even if no call has ended."""
 
 WINDOW_MIN = 16
 """So many first requests of a kind may always wait at a store, whose queue sees the deadlines of all clients."""
@@ -27,17 +27,21 @@ class Limiter:
     The owner calls ``advance`` regularly, and whenever ``on_room`` asks for it. All of this happens on one event loop.
     """
 
+    margin = LATE_SHARE
+    """A permit is expected to need so many times the usual time. The queues of a store serve older calls sooner."""
+
     def __init__(self, limit: float, now_ms: Callable[[], int], on_room: Callable[[Limiter], None]) -> None:
         self.limit, self.now_ms, self._on_room = limit, now_ms, on_room
-        self.running: dict[Permit, None] = {}
-        """In the order of their admission."""
+        self.running: dict[Permit, bool] = {}
+        """In the order of their admission, and whether each holds a place."""
+        self._places = 0
         self.lines: dict[int, Line] = {}
         """By tag."""
         self.waiting = 0
         self.cost_ms = 0.0
         """The loop's time for a call of any kind, on average. It stands in for a kind that has ended none."""
-        self._equal_ms = 0.0
-        """An equal share of the kinds' use."""
+        self._light_ms = 0.0
+        """The use below which a kind is light."""
         self.durations = Durations()
         """Those of all transactions. They stand in for a kind that has had none lately."""
 
@@ -47,7 +51,7 @@ class Limiter:
         if (line := self.lines.get(permit.tag)) is None:
             line = self.lines[permit.tag] = Line(self, now_ms)
         permit.stage, permit.line, permit.has_left, line.used_ms = Stage.WAITING, line, False, now_ms
-        is_next = (self._has_room() and not self.waiting) or (self._may_borrow(line) and not line.waiting)
+        is_next = (self._has_room() and not self.waiting) or (self._needs_no_place(line) and not line.waiting)
         if is_next and now_ms < permit.due_ms:
             self._admit(permit, now_ms)
         else:
@@ -55,11 +59,12 @@ class Limiter:
             line.add(permit)
 
     def _has_room(self) -> bool:
-        return len(self.running) + 1 <= self.limit
+        return self._places + 1 <= self.limit
 
-    def _may_borrow(self, line: Line) -> bool:
-        """Others can hold all places for long, so a kind below an equal share may borrow some, for little work."""
-        return line.use_ms < self._equal_ms and line.running * line.cost_ms < STANDING_MS
+    def _needs_no_place(self, line: Line) -> bool:
+        """Others can hold all places for long, so a light kind needs none while its running calls are little work."""
+        is_little = line.running * line.cost_ms < STANDING_MS if line.ended else not line.running
+        return is_little and line.use_ms < self._light_ms
 
     def advance(self) -> None:
         """Refuse the permits that cannot finish any more, and admit others while there is room."""
@@ -71,17 +76,16 @@ class Limiter:
                 permit.tell(False)
         rate = sum(line.served_per_ms for line in lines)
         drain_ms = self.waiting / rate if rate else math.inf
-        while claims := {
-            it: it.claim(now_ms) for it in lines if it.waiting and (self._has_room() or self._may_borrow(it))
-        }:
-            line = next_kind(claims, self._equal_ms, drain_ms)
+        while ready := [it for it in lines if it.waiting and (self._has_room() or self._needs_no_place(it))]:
+            line = next_kind({it: it.claim(now_ms) for it in ready}, self._light_ms, drain_ms)
             self.waiting -= 1
             self._admit(line.take_next(now_ms, drain_ms), now_ms)
 
     def _admit(self, permit: Permit, now_ms: int) -> None:
         assert permit.line is not None
         if is_admitted := not permit.notice_departure(now_ms):
-            self.running[permit], permit.admitted_ms = None, now_ms
+            self.running[permit], permit.admitted_ms = not self._needs_no_place(permit.line), now_ms
+            self._places += self.running[permit]
             permit.line.calls, permit.line.running = permit.line.calls + 1, permit.line.running + 1
         permit.tell(is_admitted)
 
@@ -102,7 +106,7 @@ class Limiter:
 
     def _free(self, permit: Permit) -> None:
         assert permit.line is not None
-        del self.running[permit]
+        self._places -= self.running.pop(permit)
         permit.line.running -= 1
 
     def _adapt(self, _permit: Permit, _took_ms: float, _now_ms: int, /) -> None:
@@ -140,9 +144,12 @@ class Limiter:
 class LoopLimiter(Limiter):
     """Limits all calls of a client together, so that its event loop finishes those that it has begun."""
 
+    margin = MARGIN
+
     def __init__(self, limit: float, now_ms: Callable[[], int], on_room: Callable[[Limiter], None]) -> None:
         super().__init__(limit, now_ms, on_room)
-        self._last_delay_ms = self._late_until_ms = self._charged_ms = 0
+        self._first_limit = limit
+        self._last_delay_ms = self._late_until_ms = self._charged_ms = self._ended = 0
         self._is_behind = False
         self._charges_ms: list[int] = []
         """Those since the last tick."""
@@ -169,16 +176,19 @@ class LoopLimiter(Limiter):
         standing_ms, self._last_delay_ms = min(delay_ms, self._last_delay_ms, own_ms), delay_ms
         self._is_behind, has_late_calls = standing_ms >= BEHIND_MS, self.now_ms() < self._late_until_ms
         if self._is_behind and has_late_calls:  # by Little's law, so many would leave it just behind
-            fitting = len(self.running) * (TICK_MS + BEHIND_MS) / (TICK_MS + standing_ms)
+            fitting = self._places * (TICK_MS + BEHIND_MS) / (TICK_MS + standing_ms)
             self.limit = max(min(self.limit, fitting), FEW)
         else:
-            growth = GROWTH if has_late_calls or delay_ms >= BEHIND_MS else 2
-            self.limit = max(self.limit, growth * min(len(self.running), self.limit) + 1)
-        lines = self.lines.values()
+            used, slow_start = min(self._places, self.limit), not has_late_calls and delay_ms < BEHIND_MS
+            # What cheap calls have earned says nothing of the next ones, so an unused limit is not kept.
+            kept = min(self.limit, max(2 * used, self._first_limit))
+            self.limit = max(kept, GROWTH * used + 1 + slow_start * min(self._ended, used))
+        lines, self._ended = self.lines.values(), 0
         self.cost_ms = sum(line.ended_ms for line in lines) / (sum(line.ended for line in lines) or 1)
-        self._equal_ms = sum(line.calls * line.cost_ms for line in lines) / (len(lines) or 1)
+        self._light_ms = light_below([line.calls * line.cost_ms for line in lines])
 
     def _adapt(self, permit: Permit, took_ms: float, now_ms: int, /) -> None:
+        self._ended += 1
         if self._is_behind and (permit.has_failed or took_ms > LATE_SHARE * permit.limit_ms(permit.arrived_ms)):
             self._late_until_ms = now_ms + LONG_MEMORY_MS
 

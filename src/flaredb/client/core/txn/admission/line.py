@@ -10,7 +10,7 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import Protocol
 
-from flaredb.model.load_control import AVERAGED, LATE_SHARE, MARGIN, MEMORY_MS
+from flaredb.model.load_control import AVERAGED, LATE_SHARE, MEMORY_MS
 from flaredb.model.observed_timeouts import ObservedTimeouts
 from flaredb.model.queue_order import Claim
 
@@ -38,7 +38,7 @@ class Permit:
     """That of a single call or of a row."""
 
     call: Permit | None = None
-    """For a first request or a row: the permit of the whole call."""
+    """For a first request, a row or an exempt call: the permit of the whole call."""
 
     is_single = has_reruns = False
     """Whether it belongs to a call of the database; and whether to run_transaction. Otherwise it is a block's."""
@@ -51,9 +51,6 @@ class Permit:
 
     due_ms = reserve_ms = 0
     """Its deadline, and how much of the time until then is needed after its place."""
-
-    margin = MARGIN
-    """It is expected to need so many times the usual time of its line."""
 
     cancellations = ObservedTimeouts()
     """After how long the callers of its kind have lately cancelled, which stands in for a limit that was not stated."""
@@ -172,6 +169,7 @@ class Places(Protocol):
 
     durations: Durations
     cost_ms: float
+    margin: float
     now_ms: Callable[[], int]
 
     def release(self, permit: Permit) -> None:
@@ -186,7 +184,7 @@ class Line:
         self.waiting: deque[Permit] = deque()
         """In the order of the deadlines."""
         self.running = 0
-        """How many places it holds."""
+        """How many of its permits run."""
         self.used_ms = self._faded_ms = now_ms
         """When a permit last joined or ended."""
         self.calls = self._served = self._span_ms = 0.0
@@ -228,7 +226,7 @@ class Line:
 
     def _allowed_ms(self, now_ms: int) -> float:
         oldest = self.waiting[0]
-        return oldest.limit_ms(now_ms) - oldest.reserve_ms - oldest.margin * self._needed_ms(now_ms)
+        return oldest.limit_ms(now_ms) - oldest.reserve_ms - self.limiter.margin * self._needed_ms(now_ms)
 
     def claim(self, now_ms: int) -> Claim:
         """See model/queue_order.py. Pre: a permit waits."""

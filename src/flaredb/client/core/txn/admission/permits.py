@@ -48,7 +48,7 @@ def new_permit(core: TxnCore, kind: Hashable) -> Permit | None:
     permit = Permit(kind, now_ms)
     if (outer := _enclosing.get()) is None or not outer.is_open:
         return permit
-    permit.is_exempt, permit.tag = True, 0 if outer.permit is None else outer.permit.tag
+    permit.is_exempt, permit.call, permit.tag = True, outer.permit, 0 if outer.permit is None else outer.permit.tag
     return permit if permit.tag else None
 
 

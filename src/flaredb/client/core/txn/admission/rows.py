@@ -14,7 +14,6 @@ from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.model.errors import TIMEOUT_CLAUSE
-from flaredb.model.load_control import LATE_SHARE
 from flaredb.model.outcomes import OVERLOADED
 
 
@@ -22,7 +21,6 @@ class RowPermit(Permit):
     """The claim of a transaction to ask for a row's lock. It ends with the response."""
 
     key: bytes
-    margin = LATE_SHARE  # the store serves older transactions first, so passing over them would cause itself
 
     def __init__(self, key: bytes, tag: int, arrived_ms: int) -> None:
         super().__init__(key, arrived_ms)
