@@ -199,6 +199,7 @@ class OverloadRun(Scenario):
             self._main.functions = rng.choice(FUNCTIONS)
             self._main.compute_s = rng.choice((0, 0.002, 0.004)) if self._bottleneck == "client" else 0
             self._main.is_short_lived = self._bottleneck == "stores" and rng.random() < 0.15
+            self._main.is_cancelled &= not self._main.is_short_lived  # no client would live to learn the limit
         if self._flood and self._main.limit_s is None:
             self._main.limit_s = 4  # or the flood would end before the first call has run out of time
         self._main.clients = self._service.workers
@@ -264,6 +265,8 @@ class OverloadRun(Scenario):
         left = 1 - sum(kind.per_s * kind.cost_s for kind in self._lights)
         if self._flood:
             main.per_s = self._flood / main.cost_s
+            if self._bottleneck == "stores" and self._cluster.options.replicas > 1:  # a commit waits for all of them
+                main.limit_s = max(main.limit_s or 0, round(FAIR_SLOWDOWN * main.alone_s, 1))
         elif self._bottleneck == "follower":
             main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
@@ -287,7 +290,7 @@ class OverloadRun(Scenario):
         for kind in self._kinds:
             self._load.begin(kind, since_us + 60 * SECOND)
         limits = 3 if self._main.is_cancelled else 2  # a limit that is not stated must run out once to be known
-        return since_us + int(max(1 + limits * min(self._main.limit_s or 4, 4), ONSET_SECONDS) * SECOND)
+        return since_us + int(max(1 + limits * (self._main.limit_s or 4), ONSET_SECONDS) * SECOND)
 
     def _check_flood(self) -> None:
         """A low goodput is measured for twice as long: long calls end in waves, so much work may be under way."""
