@@ -86,7 +86,7 @@ class Limiter:
         if is_admitted := not permit.notice_departure(now_ms):
             self.running[permit], permit.admitted_ms = not self._needs_no_place(permit.line), now_ms
             self._places += self.running[permit]
-            permit.line.calls, permit.line.running = permit.line.calls + 1, permit.line.running + 1
+            permit.line.count_admission()
         permit.tell(is_admitted)
 
     def release(self, permit: Permit) -> None:
@@ -107,7 +107,7 @@ class Limiter:
     def _free(self, permit: Permit) -> None:
         assert permit.line is not None
         self._places -= self.running.pop(permit)
-        permit.line.running -= 1
+        permit.line.count_end()
 
     def _adapt(self, _permit: Permit, _took_ms: float, _now_ms: int, /) -> None:
         """Adjust the limit to a permit that ends."""

@@ -200,6 +200,15 @@ class Line:
         else:
             self.waiting.append(permit)
 
+    def count_admission(self) -> None:
+        """One more of its permits runs."""
+        self.calls += 1
+        self.running += 1
+
+    def count_end(self) -> None:
+        """One of its permits no longer runs."""
+        self.running -= 1
+
     @property
     def cost_ms(self) -> float:
         """The loop's time for one of its calls: as for those that have ended, or more if those that run show that."""
