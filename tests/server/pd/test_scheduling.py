@@ -59,12 +59,12 @@ class FakeCore:
 async def test_split_regions(pd: PdRig) -> None:
     core = FakeCore(pd, m.SplitResult(75, (RegionId(8), RegionId(9))))
     began_s = time.monotonic()
-    response = await pd.call("SplitRegions", split_keys=[b"g", b"p"], retry_limit=3, timeout_s=100)
+    response = await pd.call("SplitRegions", split_keys=[b"g", b"p"], retry_limit=3, timeout_s=9)
     assert (response.finished_percentage, list(response.regions_id)) == (75, [8, 9])
     (call,) = core.calls
     assert call.split_keys == (b"g", b"p")
     took_ms = (time.monotonic() - began_s) * 1000
-    usual_ms = 100_000 - WAY_BACK_MS
+    usual_ms = 9_000 - WAY_BACK_MS  # gRPC rounds a timeout up to three digits
     assert usual_ms - took_ms - 100 < call.wait_ms < usual_ms + 100, "the caller's deadline, less the way back"
 
 
