@@ -128,9 +128,9 @@ def test_a_loop_that_other_code_fills_refuses_no_call_because_another_has_failed
 
     with Overload(1, Costs()) as rig:
         rig.clients[0].spawn(compute())
-        ended = rig.offer(rig.get, 300, 5, 2)
+        ended = rig.offer(endpoints(rig, 1, reads=1), 100, 5, 3)
         rig.offer(rig.transfer, 1, 5, 0.2, cancels=True)
-        rig.wait(8)
+        rig.wait(9)
         assert_served(ended)
 
 
@@ -294,7 +294,7 @@ def test_the_errors_of_an_overloaded_client_say_so(admission):
 
 def test_a_store_that_is_busy_following_refuses_no_light_calls():
     def charge(stats, puts, size_bytes, count=RegionStats.count_puts):
-        running_loop().spend(400 * puts * (running_loop().process is rig.store))
+        running_loop().spend(1_000 * puts * (running_loop().process is rig.store))
         count(stats, puts, size_bytes)
 
     def load(db, timeout):
@@ -305,8 +305,8 @@ def test_a_store_that_is_busy_following_refuses_no_light_calls():
         assert rig.leads(led)
         with pytest.MonkeyPatch.context() as patched:
             patched.setattr(RegionStats, "count_puts", charge)
-            rig.offer(load, 50, 4, 5, clients=rig.clients[:1])
-            gets = rig.offer(lambda db, timeout: db.get(led, timeout=timeout), 50, 4, 2, clients=rig.clients[1:])
+            rig.offer(load, 20, 4, 5, clients=rig.clients[:1])
+            gets = rig.offer(lambda db, timeout: db.get(led, timeout=timeout), 50, 4, 1, clients=rig.clients[1:])
             rig.wait(7)
         assert_served(gets)
 
