@@ -33,6 +33,10 @@ _FLAGS = (
 )
 
 
+class PageLeftError(Exception):
+    """The browser went to another page before it had responded."""
+
+
 class Browser:
     """One page. ``errors`` has what the page's scripts and its security policy complained about."""
 
@@ -49,6 +53,8 @@ class Browser:
         await self._socket.send_json({"id": number, "method": method, "params": params})
         async with asyncio.timeout(HANG_S):
             result = await answer
+        if "navigated" in result.get("error", {}).get("message", ""):
+            raise PageLeftError(method, result)
         assert "error" not in result, (method, result)
         found: dict[str, Any] = result["result"]
         return found
@@ -68,10 +74,16 @@ class Browser:
     async def until(self, condition: str) -> None:
         """Wait until a JavaScript expression is true."""
         end_s = asyncio.get_running_loop().time() + HANG_S
-        while not await self.run(f"Boolean({condition})"):
+        while not await self._holds(condition):
             if asyncio.get_running_loop().time() > end_s:
                 raise AssertionError(f"{condition} never came true on: {await self.run('document.body.innerText')}")
             await asyncio.sleep(0.05)
+
+    async def _holds(self, condition: str) -> bool:
+        try:
+            return await self.run(f"Boolean({condition})")
+        except PageLeftError:
+            return False
 
     async def press(self, key: str, shift: bool = False) -> None:
         text = {"Enter": "\r"}.get(key, key if len(key) == 1 else "")
