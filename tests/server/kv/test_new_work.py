@@ -1,6 +1,8 @@
 """Requests that begin new work wait in a store, take turns, and are each passed on or refused once."""
 
 import asyncio
+import cProfile
+import pstats
 import struct
 from statistics import fmean
 from types import SimpleNamespace
@@ -101,8 +103,8 @@ def test_a_store_that_is_not_behind_holds_nothing_back_and_counts_nothing():
 def test_a_store_is_full_only_for_the_kinds_that_have_a_standing_queue():
     async def run():
         work, stream, now_s = NewWork(None), Stream(), asyncio.get_running_loop().time()
-        work._shares[1].add(stream, Waiter(1, None, now_s - 1, now_s + 60))
-        work._shares[2].add(stream, Waiter(2, None, now_s + 30, now_s + 60))
+        work._shares[1].add(Waiter(stream, 1, None, now_s - 1, now_s + 60))
+        work._shares[2].add(Waiter(stream, 2, None, now_s + 30, now_s + 60))
         work._probe(now_s - 0.5)
         return work.load
 
@@ -112,9 +114,19 @@ def test_a_store_is_full_only_for_the_kinds_that_have_a_standing_queue():
 def test_a_request_that_has_waited_in_its_client_goes_first_while_the_queue_fits():
     share = Share()
     for number in range(30):
-        share.add("early", Waiter(number, "patient", 0, 4.5))
-    share.add("late", Waiter(30, "urgent", 0, 2))
+        share.add(Waiter("early", number, "patient", 0, 4.5))
+    share.add(Waiter("late", 30, "urgent", 0, 2))
     assert share.take_next(1.5, drain_s=1.9) == "urgent"
+
+
+def test_the_choice_of_the_next_request_does_not_visit_every_stream():
+    share = Share()
+    for number in range(1_000):
+        share.add(Waiter(number, number, number, 0, 5 + number))
+    with cProfile.Profile() as profile:
+        share.claim()
+        assert (share.take_next(0, 1), share.take_overdue(6)) == (0, [1])
+    assert pstats.Stats(profile).total_calls < 100
 
 
 @pytest.mark.parametrize(("reading", "served"), [([1] * 3, [0, 2, 3]), ([1] * 9, [2, 3]), ([1, 5, 6, 7], [3])])
@@ -125,7 +137,7 @@ def test_few_long_reads_run_at_once_but_a_wide_one_shuts_nobody_out(reading, ser
         work._long_reads = lambda: [SimpleNamespace(tag=tag) for tag in reading]
         for number, tag in enumerate([1, 1, 2, 3]):
             (request := stream.request(number)).tag = tag
-            work._shares[tag].add(stream, Waiter(number, request, now_s, now_s + 60))
+            work._shares[tag].add(Waiter(stream, number, request, now_s, now_s + 60))
         work._shares[2].long_read_s = now_s
         return sorted(each.token[1][0] for each in work._take_turns(now_s)[0])
 

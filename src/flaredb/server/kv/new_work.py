@@ -128,7 +128,7 @@ class NewWork:
         if not self._is_pacing:
             self._is_pacing, self._emptied_s = True, now_s
             loop.call_soon(self._run_round, now_s - self._lag_s, False)
-        self._shares[request.tag].add(stream, Waiter(number, request, now_s, now_s + wait_ms / 1000))
+        self._shares[request.tag].add(Waiter(stream, number, request, now_s, now_s + wait_ms / 1000))
         return False
 
     def withdraw(self, stream: object, numbers: set[int]) -> None:
@@ -171,7 +171,7 @@ class NewWork:
         gone: list[Request] = []
         reading = self._note_long_reads(now_s)
         waiting = {tag: share for tag, share in self._shares.items() if share.waiting}
-        queued = sum(share.waiting * share.cost(self._mean_cost) for share in waiting.values())
+        queued = sum(len(share.waiting) * share.cost(self._mean_cost) for share in waiting.values())
         drain_s = MEMORY_SECONDS * queued / (self._own_work + 1)
         light_work = light_below([share.work for share in self._shares.values()])
         claims = {tag: share.claim() for tag, share in waiting.items()}

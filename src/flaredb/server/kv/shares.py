@@ -22,6 +22,7 @@ _UNTIL = attrgetter("until_s")
 class Waiter:
     """A request that begins new work, while it waits."""
 
+    stream: object
     number: int
     request: Request
     since_s: float
@@ -34,7 +35,8 @@ class Share:
     def __init__(self) -> None:
         self.queues: OrderedDict[object, list[Waiter]] = OrderedDict()
         """By stream, in the order of their turns; each by the end of the waits. None is empty."""
-        self.waiting = 0
+        self.waiting: list[Waiter] = []
+        """Those of all streams, in the same order, so that a round's cost does not grow with their number."""
         self.calls = self.requests = self.work = 0.0
         """The calls that were admitted, all requests, and their work, within MEMORY_SECONDS."""
         self._doubt = FEW - 1.0
@@ -65,10 +67,10 @@ class Share:
         """The time that its calls have to spare for each of their requests."""
         return self.allowed_s * min(max(self.calls, 1) / max(self.requests, 1), 1)
 
-    def add(self, stream: object, waiter: Waiter) -> None:
+    def add(self, waiter: Waiter) -> None:
         """Queue a request."""
-        insort(self.queues.setdefault(stream, []), waiter, key=_UNTIL)
-        self.waiting += 1
+        insort(self.queues.setdefault(waiter.stream, []), waiter, key=_UNTIL)
+        insort(self.waiting, waiter, key=_UNTIL)
         known_s = 0 if self.allowed_s == math.inf else self.allowed_s
         self.allowed_s = max(waiter.until_s - waiter.since_s, known_s - known_s / AVERAGED)
 
@@ -77,51 +79,37 @@ class Share:
         firsts = ((now_s - queue[0].since_s, queue[0].until_s - queue[0].since_s) for queue in self.queues.values())
         return any(waited_s > min(STANDING_MS / 1000, LATE_SHARE * allowed_s) for waited_s, allowed_s in firsts)
 
-    def _first_stream(self) -> object:
-        return min(self.queues, key=lambda each: self.queues[each][0].until_s)
-
     def claim(self) -> Claim:
         """See model/queue_order.py. Pre: a request waits."""
-        first = self.queues[self._first_stream()][0]
+        first = self.waiting[0]
         return Claim(self.work, first.until_s - first.since_s, first.until_s)
 
     def take_next(self, now_s: float, drain_s: float) -> Request:
         """The request with the least time left, if the whole queue drains in time. Otherwise the streams take turns."""
-        stream, at = self._first_stream(), 0
-        if drain_s > (first := self.queues[stream][0]).until_s - first.since_s:
-            drain_s = self.waiting * MEMORY_SECONDS / max(self.calls, 1)
+        waiter = self.waiting[0]
+        if drain_s > waiter.until_s - waiter.since_s:
+            drain_s = len(self.waiting) * MEMORY_SECONDS / max(self.calls, 1)
 
             def is_in_time(each: Waiter) -> bool:
                 return not is_passed_over(now_s - each.since_s, each.until_s - each.since_s, drain_s)
 
-            stream = next((each for each, queue in self.queues.items() if is_in_time(queue[-1])), None)
-            stream = stream or max(self.queues, key=lambda each: self.queues[each][-1].until_s)
-            at = min(bisect_left(self.queues[stream], True, key=is_in_time), len(self.queues[stream]) - 1)
-        queue = self.queues.pop(stream)
-        waiter = queue.pop(at)
-        if queue:
-            self.queues[stream] = queue
-        self.waiting -= 1
-        return waiter.request
+            queue = next((each for each in self.queues.values() if is_in_time(each[-1])), None)
+            queue = queue or self.queues[self.waiting[-1].stream]
+            waiter = queue[min(bisect_left(queue, True, key=is_in_time), len(queue) - 1)]
+        self.queues.move_to_end(waiter.stream)
+        return self._take(waiter)
 
     def take_overdue(self, now_s: float) -> list[Request]:
         """Remove the requests that can wait no longer."""
-        taken: list[Waiter] = []
-        for stream, queue in list(self.queues.items()):
-            count = bisect_right(queue, now_s, key=_UNTIL)
-            taken += queue[:count]
-            del queue[:count]
-            if not queue:
-                del self.queues[stream]
-        self.waiting -= len(taken)
-        return [each.request for each in taken]
+        return [self._take(each) for each in self.waiting[: bisect_right(self.waiting, now_s, key=_UNTIL)]]
 
     def take_all(self, stream: object, is_taken: Callable[[Waiter], bool]) -> list[Request]:
         """Remove some requests of a stream."""
-        queue = self.queues.get(stream, [])
-        if taken := [each for each in queue if is_taken(each)]:
-            queue[:] = [each for each in queue if not is_taken(each)]
-            self.waiting -= len(taken)
-            if not queue:
-                del self.queues[stream]
-        return [each.request for each in taken]
+        return [self._take(each) for each in list(self.queues.get(stream, ())) if is_taken(each)]
+
+    def _take(self, waiter: Waiter) -> Request:
+        for queue in self.waiting, self.queues[waiter.stream]:
+            del queue[queue.index(waiter, bisect_left(queue, waiter.until_s, key=_UNTIL))]
+        if not self.queues[waiter.stream]:
+            del self.queues[waiter.stream]
+        return waiter.request
