@@ -236,6 +236,17 @@ def test_a_client_spares_a_full_store_most_refusals(monkeypatch):
         assert len(refused) - before[0] < (len(failures(ended)) - before[1]) / 4
 
 
+def test_a_transaction_that_will_probably_be_cancelled_does_not_ask_again_and_again(monkeypatch):
+    refused = []
+    monkeypatch.setattr("flaredb.server.kv.new_work.ServerIsBusy", lambda *it: refused.append(it) or ServerIsBusy(*it))
+    with Overload(4) as rig:
+        ended = rig.offer(endpoints(rig, 1, reads=59), 3 * CAPACITY / 10, 24, 4, cancels=True)
+        rig.wait(14)
+        before = len(refused), len(failures(ended))
+        rig.wait(10)
+        assert len(refused) - before[0] < 1.5 * (len(failures(ended)) - before[1])
+
+
 def test_the_first_call_of_a_new_client_waits_in_the_queue_of_a_full_store():
     async def program(_db, timeout):
         async with opened(rig) as db:

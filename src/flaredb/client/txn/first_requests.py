@@ -128,17 +128,21 @@ class FirstRequest(RoutedCall):
             return
         # A limit that was only guessed ends no call: one that outlasts the cancelled ones asks again.
         _, patient_ms = permit.cancellations.limits_ms(now_ms)
-        retry_ms = max(now_ms, 0 if self._until_ms == self._fresh_ms else permit.arrived_ms + patient_ms)
-        if retry_ms >= self._latest_ms(self.due_ms) or self.is_unwanted():
+        retry_ms = 0 if self._until_ms == self._fresh_ms else permit.arrived_ms + patient_ms
+        if self._has_ended():
             self._refuse(outcome)
         else:
-            asyncio.get_running_loop().call_later((retry_ms - now_ms) / 1000, self._retry, outcome)
+            pause_ms = min(retry_ms, self.due_ms) - now_ms
+            asyncio.get_running_loop().call_later(max(pause_ms, 0) / 1000, self._retry, outcome)
             self._paused[self] = partial(self._refuse, outcome)
+
+    def _has_ended(self) -> bool:
+        return self._limiter.now_ms() >= self._latest_ms(self.due_ms) or self.is_unwanted()
 
     def _retry(self, refusal: Refusal) -> None:
         if self._paused.pop(self, None) is None:
             return
-        if self.is_unwanted():
+        if self._has_ended():
             self._refuse(refusal)
         else:
             self.ask()
