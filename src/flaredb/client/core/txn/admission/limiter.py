@@ -189,6 +189,7 @@ class LoopLimiter(Limiter):
 
     def _adapt(self, permit: Permit, took_ms: float, now_ms: int, /) -> None:
         self._ended += 1
+        took_ms += permit.admitted_ms - permit.arrived_ms
         if self._is_behind and (permit.has_failed or took_ms > LATE_SHARE * permit.limit_ms(permit.arrived_ms)):
             self._late_until_ms = now_ms + LONG_MEMORY_MS
 
