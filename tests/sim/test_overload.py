@@ -49,11 +49,12 @@ FAULTS = {
 }
 """What makes the patches, a part of the violation, and the seed at which the search begins."""
 
-CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58, 112, 120, 124, 1024, 1481)
+CHOSEN = (2, 16, 18, 22, 33, 34, 40, 51, 58, 112, 120, 124, 1024, 1481, 50003, 50048)
 """Together they have each bottleneck, long reads, many functions and a decorator.
 
 Each from 112 on needs a rule that no other test needs: the least credit of a round, the times of all transactions for a
-rare kind, the long reads in the fair queue, light kinds before deadlines, and the margin in the line of a row.
+rare kind, the long reads in the fair queue, light kinds before deadlines, the margin in the line of a row, the wait in
+a call's lateness, and the pause of an idle store.
 """
 
 

@@ -149,7 +149,7 @@ class NewWork:
     def _run_round(self, last_s: float, is_saving: bool) -> None:
         loop = asyncio.get_running_loop()
         now_s, had_work = loop.time(), self._pace.has_work
-        self._pace.begin_round((now_s - last_s) * self._own_share, is_saving)
+        self._pace.begin_round(now_s - last_s, is_saving, self._own_share)
         admitted, refused, is_saving = self._take_turns(now_s)
         if now_s >= self._next_expiry_s:
             self._next_expiry_s = now_s + TICK_SECONDS
