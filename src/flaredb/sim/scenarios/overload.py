@@ -271,7 +271,7 @@ class OverloadRun(Scenario):
             main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
             is_uneven = main.functions > 1 or main.is_short_lived or main.call == "report" or len(self._full) > 1
-            share = min(rng.choice((0.3, 0.6, 0.75)), 0.45 if is_uneven else 1)  # admission.md has these limits
+            share = min(rng.choice((0.3, 0.6, 0.75)), 0.45 if is_uneven else 2 / 3)  # admission.md has these limits
             wait_s = share * min(main.limit_s or 5, 5)
             main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
         else:
