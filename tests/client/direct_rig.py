@@ -3,6 +3,7 @@
 import gc
 import select
 import sys
+import weakref
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import count
@@ -112,7 +113,8 @@ class Held:
         self.has_begun, self.socket = False, None
 
     def take(self, link):
-        self.link, self._real, self._unsent = link, link._poll, []
+        self.link = weakref.proxy(link)  # the client notices a lost link only once that is freed
+        self._real, self._unsent = link._poll, []
         link._poll = self
         if self._is_request:
             self.socket = link.transport.socket.dup()
