@@ -48,7 +48,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "steady_proposals": (PUTS, "calls"),
     "steady_appends": (PUTS, "calls"),
     "steady_readys": (PUTS, "calls"),
-    "log_cache": (PUTS, "engine reads"),
+    "log_cache": (OVERLAPPING, "engine reads"),
     "steady_heartbeats": (SPREAD, "calls"),
     "steady_responses": (SPREAD, "calls"),
     "hibernation": (QUIET, "calls, ms"),
