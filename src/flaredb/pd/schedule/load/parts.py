@@ -162,10 +162,7 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
         if 0 < step_share < BATCHED_STEP_SHARE:
             batch_cost *= max(step_share / BATCHED_STEP_SHARE, 0.5)
         region.batch_factor = 1 + batch_cost * region.load.write_share * (region.following / writes) ** 2
-        # FOLLOWER_SHARE leaves out the fixed cost of steps, which moves with a replica too.
-        bound = FOLLOWER_SHARE * usages.work_share(region.place.leader)
-        followers = [at for at in region.place.followers if at in shares]
-        measured = [min(shares[at], bound / usages.work_share(at), 1.0) for at in followers]
+        measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
         region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE
         region.following += region.leading * region.load.replica_read_share
         region.parts = [Part(region, region.record.region.start_key, 0.0, 1.0, region.place)]

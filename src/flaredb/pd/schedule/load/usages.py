@@ -77,10 +77,6 @@ class Usages:
         """The usage of the store's core alone."""
         return self._loads[store_id] / min(1.0, self._pools[store_id].capacity)
 
-    def work_share(self, store_id: StoreId) -> float:
-        """The share of the store's usage that is not the fixed cost of steps."""
-        return max(1 - self.cpus[store_id].step_share, LOAD_MIN) / max(self.counted[store_id], LOAD_MIN)
-
     def is_uneven(self, store_id: StoreId) -> bool:
         """True if the store is busy, and clearly fuller than it would be in an even spread."""
         return self.cpus[store_id].is_busy and self.of(store_id) >= UNEVEN * self.even
