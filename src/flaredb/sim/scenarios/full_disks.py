@@ -121,10 +121,15 @@ class FullRun(Scenario):
                 continue
             if self._world.now_us - began_us > REFUSAL_MS_MAX * MS:
                 raise Violation(f"a write is refused only after {(self._world.now_us - began_us) // MS} ms")
-            if sum(node.disk.engine.space().is_short for node in self._cluster.stores) < 2:
+            if sum(map(self._is_full, self._cluster.stores)) < 2:
                 raise Violation(f"a write is refused although a majority has room: {result}")
             return self._keys.pop()
         raise Violation("no write is refused")
+
+    def _is_full(self, node: StoreNode) -> bool:
+        """Now, or by its last heartbeat to another store: it may have freed space a moment ago."""
+        stores = (each.store for each in self._cluster.stores if each.store)
+        return node.disk.engine.space().is_short or any(store.space.says_full(node.store_id) for store in stores)
 
     def _delete_all(self) -> None:
         if self._is_raw:
