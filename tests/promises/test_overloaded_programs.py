@@ -102,6 +102,23 @@ def test_patient_callers_stay_served_beside_a_flood_of_the_same_function_that_is
         assert_served(patient)
 
 
+def test_a_refused_write_that_is_cancelled_holds_up_no_later_write_of_its_key():
+    """A refused call pauses until it has outlasted the cancelled ones, of which a few have a much longer limit here."""
+
+    def increment(db, timeout):
+        return db.increment(b"a", timeout=timeout)
+
+    with Overload(1) as rig:
+        rig.offer(increment, 1_000, 1, 0.5, cancels=True)
+        rig.wait(1)
+        rig.store.pause(4 * SECOND)
+        rig.offer(increment, 5, 1, 3, cancels=True)
+        rig.wait(5)
+        ended = rig.offer(increment, 1_000, 6, 0.5, cancels=True)
+        rig.wait(6)
+        assert rig.goodput(ended, 2) > 120  # the store serves about 160 a second
+
+
 def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
     async def page(db, timeout):
         try:

@@ -89,7 +89,10 @@ class PlanRun(RoutedCall):
         try:
             if type(step) not in _WITHOUT_REQUEST:
                 driver.perform(step, self)
-            elif type(step) is Wait:
+                return
+            if self.permit is not None:
+                driver.on_pause(self.permit)
+            if type(step) is Wait:
                 driver.call_later(step.duration_ms, self._waited)
             elif type(step) is AnyOf:
                 self._group = step.group  # or the garbage collector, by closing a part of the plan, frees the whole
@@ -273,6 +276,8 @@ class PlanDriver:
         """Those that wait for admission. They must not keep the calls of open transactions out."""
         self.on_crowd: Callable[[], None] = lambda: None
         """Called for each call that starts beside CROWD or more plans, and while the event loop is behind."""
+        self.on_pause: Callable[[Permit], None] = lambda _: None
+        """Called when the plan of an admitted call has run up to a step that is no request."""
 
     def perform(self, step: Any, run: PlanRun) -> None:
         """Send a step's request to a store or to PD, and call ``run.answered`` once with the outcome."""

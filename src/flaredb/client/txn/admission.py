@@ -51,7 +51,7 @@ class Admission:
         self._last_given_up = driver.core.last_given_up
         self._next_search_ms = self._behind_until_ms = self._last_store_id = 0
         core.local.backlog.follow(links.longest_delay_ms)
-        links.on_delay = self._note_delay
+        links.on_delay, driver.on_pause = self._note_delay, self._calls.charge
 
     def _note_delay(self, delay_ms: int) -> None:
         if delay_ms >= BEHIND_MS:
@@ -214,9 +214,11 @@ class Admission:
             self._core.start_admitting()
         if self._last_given_up is not driver.core.last_given_up and now_ms >= self._next_search_ms:
             self._last_given_up = driver.core.last_given_up
-            self._next_search_ms = now_ms + waiting // SEARCHED_PER_MS
+            self._next_search_ms = now_ms + (waiting + len(self._paused)) // SEARCHED_PER_MS
             for limiter in busy:
                 limiter.drop_departed()
+            for request in [each for each in self._paused if each.is_unwanted()]:  # later writes may wait for it
+                self._paused.pop(request)()
         self._calls.tick(now_ms - due_ms)
         kinds = Counter(store_id for (store_id, _), limiter in self._stores.items() if limiter.running)
         for (store_id, tag), limiter in self._stores.items():  # half of a connection is kept for work that has begun
