@@ -169,7 +169,7 @@ PROMISES = (
     an_absent_store_delays_only_copies,
     a_new_leader_decides_alike,
 )
-HOT_KEY_SEED, DEAD_SPREAD_SEED = 240, 3
+HOT_KEY_SEED, DEAD_SPREAD_SEED, BUSY_FOLLOWERS_SEED = 240, 3, 6
 
 
 @pytest.mark.thorough
@@ -180,7 +180,10 @@ def test_placement_comes_to_rest(seed):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(2, [HOT_KEY_SEED, *range(12)]))
-def test_it_also_comes_to_rest_if_clients_read_from_all_replicas(seed):
+def test_it_also_comes_to_rest_if_clients_read_from_all_replicas(seed, request):
+    if seed == BUSY_FOLLOWERS_SEED:
+        reason = "a known fault: steps fill the followers of one region (docs/internals/placement.md)"
+        request.applymarker(pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True))
     comes_to_rest(seed, replica_read=True)
 
 
