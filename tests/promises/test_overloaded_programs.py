@@ -1,6 +1,7 @@
 """Overload control serves programs as people write them."""
 
 import asyncio
+from contextlib import suppress
 from statistics import median
 
 import pytest
@@ -117,6 +118,46 @@ def test_a_refused_write_that_is_cancelled_holds_up_no_later_write_of_its_key():
         ended = rig.offer(increment, 1_000, 6, 0.5, cancels=True)
         rig.wait(6)
         assert rig.goodput(ended, 2) > 120  # the store serves about 160 a second
+
+
+async def read_together(txn, keys):
+    await asyncio.gather(*map(txn.get, keys))
+
+
+async def read_without_waiting_long_for_the_first(txn, keys):
+    with suppress(TimeoutError):
+        async with asyncio.timeout(0.3):
+            await txn.get(keys[0])
+    for key in keys[1:]:
+        await txn.get(key)
+
+
+@pytest.mark.parametrize("read", [read_together, read_without_waiting_long_for_the_first])
+def test_overlapping_calls_of_a_transaction_do_not_pass_the_queue(read):
+    async def work(txn):
+        keys = [b"a%d" % rig.rng.getrandbits(40) for _ in range(3)]
+        await read(txn, keys)
+        await txn.put(keys[0], b"")
+
+    with Overload(1) as rig:
+        ended = rig.offer(lambda db, timeout: db.run_transaction(work, timeout=timeout), 120, 12, 3)
+        rig.wait(12)
+        assert rig.goodput(ended, 4) > 0.8 * 45  # as with one read after the other
+
+
+def test_a_read_is_not_refused_because_an_earlier_one_of_its_transaction_was_cancelled():
+    async def work(txn):
+        first = asyncio.ensure_future(txn.get(b"a1"))
+        await asyncio.sleep(0.002)
+        second = asyncio.ensure_future(txn.get(b"a2"))
+        await asyncio.sleep(0.002)
+        first.cancel()
+        await second
+
+    with Overload(1) as rig:
+        ended = rig.offer(lambda db, timeout: db.run_transaction(work, timeout=timeout), 300, 8, 1)
+        rig.wait(8)
+        assert not [each for each in ended if each.error and each.took_s < 0.04]  # a refused call has waited
 
 
 def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():

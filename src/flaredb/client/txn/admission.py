@@ -42,8 +42,8 @@ class Admission:
         """By store or key, and by tag."""
         self._cancellations: dict[int, ObservedTimeouts] = {}
         """By tag, and by the negative size of a time limit."""
-        self._held: dict[Permit, tuple[PlanRun, list[PlanRun]]] = {}
-        """For a call whose first request waits: the plan that has asked first, and the requests that follow it."""
+        self._held: dict[Permit, dict[PlanRun, list[PlanRun]]] = {}
+        """The requests that wait together, by the first of them. They have about the same deadline."""
         self._paused: dict[FirstRequest, Callable[[], None]] = {}
         """What ends each first request that waits to be sent again."""
         self._woken: dict[Limiter, None] = {}
@@ -129,18 +129,19 @@ class Admission:
         """Send a request of an admitted call, or let it wait for a store that is behind."""
         self._calls.charge(permit)
         self._last_store_id = run.step.route.store_id
-        first, followers = self._held.get(permit, (None, []))
-        if first is not None and (first.answer.done == run.answer.done or _are_prewrites(first, run)):
-            followers.append(run)
-        elif first is None and self._may_wait(permit, run):
-            self._held[permit] = run, [run]
+        for first, runs in self._held.get(permit, {}).items():
+            if abs(run.due_ms - first.due_ms) <= TICK_MS:
+                runs.append(run)
+                return
+        if self._may_wait(permit, run):
+            self._held.setdefault(permit, {})[run] = [run]
             command: object = run.step.command
             if type(command) is Prewrite:
                 self._core.local.backlog.begin_prewrite(command.start_ts)
             if self._links.longest_delay_ms():  # its plan may be about to make more requests
-                self._loop.call_soon(self._send_first, permit)
+                self._loop.call_soon(self._send_first, permit, run)
             else:
-                self._send_first(permit)
+                self._send_first(permit, run)
         else:
             self._pass(permit, run)
 
@@ -160,13 +161,15 @@ class Admission:
         note_sent(permit, run, self._links)
         self._links.send(run.step.route.store_id, run, run.step.is_limited)
 
-    def _send_first(self, permit: Permit) -> None:
-        """Of the requests that a plan has made together, the one to the store that is furthest behind waits."""
-        first, runs = self._held[permit]
+    def _send_first(self, permit: Permit, first: PlanRun) -> None:
+        """Of the requests that a call has made together, the one to the store that is furthest behind waits."""
+        runs = (held := self._held[permit])[first]
         command: object = first.step.command
 
         def end() -> None:
-            del self._held[permit]
+            del held[first]
+            if not held:
+                del self._held[permit]
             self._core.overload.note_response()
             if type(command) is Prewrite:
                 self._core.local.backlog.end_prewrite(command.start_ts)
@@ -175,7 +178,8 @@ class Admission:
         runs.remove(run := max(candidates, key=lambda each: self._links.last_delay_ms(each.step.route.store_id)))
         if (name := (run.step.route.store_id, permit.tag)) not in self._stores:
             self._stores[name] = StoreLimiter(self._core.now_ms, self._wake)
-        FirstRequest(permit, self._stores[name], run, self._links, self._paused, runs, end).ask()
+        resend = partial(self.send, permit)
+        FirstRequest(permit, self._stores[name], run, self._links, self._paused, runs, end, resend).ask()
         if self._is_closed:
             self._stores[name].close()
         self._keep_ticking()
@@ -241,7 +245,3 @@ class Admission:
             self._paused.popitem()[1]()
         for limiter in self._limiters():
             limiter.close()
-
-
-def _are_prewrites(*runs: PlanRun) -> bool:
-    return all(run.method.name == "KvPrewrite" for run in runs)

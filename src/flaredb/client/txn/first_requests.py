@@ -47,15 +47,16 @@ class FirstRequest(RoutedCall):
         run: PlanRun,
         links: KvLinks,
         paused: dict[FirstRequest, Callable[[], None]],
-        followers: Sequence[PlanRun] = (),
-        on_end: Callable[[], object] = bool,
+        followers: Sequence[PlanRun],
+        on_end: Callable[[], object],
+        resend: Callable[[PlanRun], object],
     ) -> None:
-        """``paused``: where it enters what ends it, while it waits to be sent again."""
+        """``paused``: where it enters what ends it while it waits to be sent again. ``resend``: for a follower."""
         self._permit, self._limiter, self._run, self._links, self._on_end = permit, limiter, run, links, on_end
         self.step, self.method, self.request, self.due_ms = run.step, run.method, run.request, run.due_ms
         self._paused, self.tag, self._store_id = paused, permit.tag, run.step.route.store_id
-        self.followers = followers
-        """The requests that its plan makes beside it. They wait for it, or a refusal would waste their work."""
+        self.followers, self._resend = followers, resend
+        """The requests that its call makes beside it. They wait for it, or a refusal would waste their work."""
         self._asked_ms = self._until_ms = limiter.now_ms()
         """When its plan has asked for it, and until when the store may hold it."""
         self._place = permit
@@ -160,12 +161,15 @@ class FirstRequest(RoutedCall):
         had_effect = type(outcome) not in (NotSent, Refusal) or outcome.cause in MAYBE_DONE
         for run in (self._run, *self.followers) if had_effect else ():
             note_sent(self._permit, run, self._links)
+        has_left = self._run.is_given_up()
         self._run.answered(outcome)
         for run in self.followers:
-            if type(outcome) in FAILURES:
-                run.answered(unsent)
-            else:
+            if type(outcome) not in FAILURES:
                 self._links.send(run.step.route.store_id, run, run.step.is_limited)
+            elif has_left and not run.is_given_up():  # only one of a transaction's calls was cancelled
+                self._resend(run)
+            else:
+                run.answered(unsent)
 
 
 def note_sent(permit: Permit, run: PlanRun, links: KvLinks) -> None:
