@@ -145,14 +145,33 @@ def test_overlapping_calls_of_a_transaction_do_not_pass_the_queue(read):
         assert rig.goodput(ended, 4) > 0.8 * 45  # as with one read after the other
 
 
-def test_a_read_is_not_refused_because_an_earlier_one_of_its_transaction_was_cancelled():
+def test_a_cancelled_read_at_a_stalled_store_does_not_hold_up_its_transaction_at_another():
     async def work(txn):
-        first = asyncio.ensure_future(txn.get(b"a1"))
-        await asyncio.sleep(0.002)
-        second = asyncio.ensure_future(txn.get(b"a2"))
-        await asyncio.sleep(0.002)
-        first.cancel()
-        await second
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0.2):
+                await txn.get(slow)
+        await txn.get(healthy)
+
+    with Overload(1, stores=2) as rig:
+        slow, healthy = sorted((b"a", b"z"), key=rig.leads, reverse=True)
+        assert rig.leads(slow) and not rig.leads(healthy)
+        rig.offer(lambda db, timeout: db.get(slow, timeout=timeout), 600, 1)
+        rig.wait(1)
+        rig.store.pause(4 * SECOND)
+        ended = rig.offer(lambda db, timeout: db.run_transaction(work, timeout=timeout), 20, 2, 1)
+        rig.wait(4)
+        assert_served(ended)
+
+
+@pytest.mark.parametrize("cancelled", [0, 1])
+def test_a_read_is_not_refused_because_another_of_its_transaction_was_cancelled(cancelled):
+    async def work(txn):
+        reads = []
+        for key in b"a1", b"a2":
+            reads.append(asyncio.ensure_future(txn.get(key)))
+            await asyncio.sleep(0.002)
+        reads.pop(cancelled).cancel()
+        await reads[0]
 
     with Overload(1) as rig:
         ended = rig.offer(lambda db, timeout: db.run_transaction(work, timeout=timeout), 300, 8, 1)

@@ -27,6 +27,14 @@ SEARCHED_PER_MS = 200
 """The search for cancelled calls looks at no more waiting calls than this, on average."""
 
 
+class _Callers(list[Callable[[], bool]]):
+    """Those of a transaction's overlapping calls."""
+
+    def __call__(self) -> bool:
+        """True if all have left."""
+        return all(has_left() for has_left in self)
+
+
 class Admission:
     """The limiters of one driver: one for its loop, and one for each kind of call at each store and overloaded row.
 
@@ -43,7 +51,7 @@ class Admission:
         self._cancellations: dict[int, ObservedTimeouts] = {}
         """By tag, and by the negative size of a time limit."""
         self._held: dict[Permit, dict[PlanRun, list[PlanRun]]] = {}
-        """The requests that wait together, by the first of them. They have about the same deadline."""
+        """The requests that wait together, by the first of them. A transaction can have several groups."""
         self._paused: dict[FirstRequest, Callable[[], None]] = {}
         """What ends each first request that waits to be sent again."""
         self._woken: dict[Limiter, None] = {}
@@ -101,7 +109,10 @@ class Admission:
         return self._calls
 
     def _begin(self, permit: Permit, run: PlanRun) -> None:
-        permit.plans, permit.has_left, permit.is_given_up = permit.plans + 1, False, run.answer.done
+        others = permit.is_given_up
+        callers = others if type(others) is _Callers and not others() else _Callers()
+        callers.append(run.answer.done)
+        permit.plans, permit.has_left, permit.is_given_up = permit.plans + 1, False, callers
         if type(permit) is not RowPermit:
             run.permit, run.tag = permit, permit.tag
         run.answered(True)
@@ -130,7 +141,7 @@ class Admission:
         self._calls.charge(permit)
         self._last_store_id = run.step.route.store_id
         for first, runs in self._held.get(permit, {}).items():
-            if abs(run.due_ms - first.due_ms) <= TICK_MS:
+            if _share_their_fate(first, run):
                 runs.append(run)
                 return
         if self._may_wait(permit, run):
@@ -245,3 +256,10 @@ class Admission:
             self._paused.popitem()[1]()
         for limiter in self._limiters():
             limiter.close()
+
+
+def _share_their_fate(first: PlanRun, run: PlanRun) -> bool:
+    """True for requests of one plan or commit, and for those that would wait at one store until the same time."""
+    if first.answer.done == run.answer.done or first.method.name == run.method.name == "KvPrewrite":
+        return True
+    return first.step.route.store_id == run.step.route.store_id and abs(first.due_ms - run.due_ms) <= TICK_MS
