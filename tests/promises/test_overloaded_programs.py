@@ -154,7 +154,7 @@ def test_a_cancelled_read_at_a_stalled_store_does_not_hold_up_its_transaction_at
 
     with Overload(1, stores=2) as rig:
         slow, healthy = sorted((b"a", b"z"), key=rig.leads, reverse=True)
-        assert rig.leads(slow) and not rig.leads(healthy)
+        assert [rig.leads(slow), rig.leads(healthy)] == [True, False]
         rig.offer(lambda db, timeout: db.get(slow, timeout=timeout), 600, 1)
         rig.wait(1)
         rig.store.pause(4 * SECOND)
