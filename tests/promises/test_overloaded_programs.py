@@ -1,6 +1,7 @@
 """Overload control serves programs as people write them."""
 
 import asyncio
+from collections import defaultdict
 from contextlib import suppress
 from statistics import median
 
@@ -8,6 +9,8 @@ import pytest
 
 from flaredb import aio
 from flaredb.model.errors import ServerIsBusy
+from flaredb.server.fair_queue.work import transaction_of
+from flaredb.server.kv.new_work import NewWork
 from flaredb.sim.scenarios.overload import LONG_READS_IN_SLICES
 from flaredb.sim.system.process import Costs
 from flaredb.sim.system.threads import running_loop
@@ -101,6 +104,27 @@ def test_patient_callers_stay_served_beside_a_flood_of_the_same_function_that_is
         patient = rig.offer(rig.transfer, 3, 9, 3, cancels=True)
         rig.wait(12)
         assert_served(patient)
+
+
+def test_a_patient_call_is_of_one_kind_with_all_of_its_requests():
+    """The store prices a call by the requests with its tag, so it would admit too many if some had another one."""
+    tags = defaultdict(set)
+
+    def count(new_work, request, calls=0, count=NewWork._count):
+        if (start_ts := transaction_of(request.command)) and request.tag:
+            tags[start_ts].add(request.tag)
+        count(new_work, request, calls)
+
+    def write(db, timeout):
+        return db.put_many({b"%b%d" % (side, rig.rng.getrandbits(40)): b"" for side in (b"a", b"z")}, timeout=timeout)
+
+    with Overload(patches=[(NewWork, "_count", count)]) as rig:
+        rig.offer(write, 4 * CAPACITY, 8, 0.5, cancels=True)
+        rig.wait(3)
+        rig.offer(write, CAPACITY, 3, 3, cancels=True)
+        rig.wait(6)
+    assert len(set().union(*tags.values())) == 2
+    assert all(len(each) == 1 for each in tags.values())
 
 
 def test_a_refused_write_that_is_cancelled_holds_up_no_later_write_of_its_key():

@@ -42,12 +42,12 @@ class Answer(Protocol):
 class PlanRun(RoutedCall):
     """One plan that is running. It takes the outcome of each step by ``answered``."""
 
-    __slots__ = ("_driver", "_group", "_plan", "answer", "is_followed", "permit", "tag")
+    __slots__ = ("_driver", "_group", "_plan", "_tag", "answer", "is_followed", "permit")
 
     def __init__(
         self, driver: PlanDriver, plan: Plan[object], answer: Answer, permit: Permit | None = None, tag: int = 0
     ) -> None:
-        self.tag = tag
+        self._tag = tag
         self._driver = driver
         self._plan = plan
         self.answer = answer
@@ -55,6 +55,15 @@ class PlanRun(RoutedCall):
         """That of the call to which the plan belongs, if it has needed admission."""
         self.is_followed = False
         """Later writes wait for the outcome of its step."""
+
+    @property
+    def tag(self) -> int:
+        """See KvCall. A call can change its kind while it waits, and all of its plans follow."""
+        return self._tag if self.permit is None else self.permit.tag
+
+    @tag.setter
+    def tag(self, tag: int) -> None:
+        self._tag = tag
 
     def answered(self, outcome: Any) -> None:
         """Send the step's outcome to the plan, and carry out the step that it yields next."""

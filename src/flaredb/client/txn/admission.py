@@ -114,7 +114,7 @@ class Admission:
         callers.append(run.answer.done)
         permit.plans, permit.has_left, permit.is_given_up = permit.plans + 1, False, callers
         if type(permit) is not RowPermit:
-            run.permit, run.tag = permit, permit.tag
+            run.permit = permit
         run.answered(True)
 
     def _end_wait(self, step: Admit, run: PlanRun, is_admitted: bool) -> None:

@@ -97,7 +97,7 @@ class FirstRequest(RoutedCall):
             self._until_ms = min(self._latest_ms(place.arrived_ms + place.limit_ms(now_ms)), self._fresh_ms)
             if 0 < place.cancellations.limits_ms(now_ms)[1] <= now_ms - place.arrived_ms:
                 # It has outlasted the cancelled calls, so it has another time limit, and is of another kind.
-                self.tag = self._run.tag = self._permit.tag = tag_of(f"patient {name_of(place.kind)}", 0)
+                self.tag = self._permit.tag = tag_of(f"patient {name_of(place.kind)}", 0)
             self.wait_ms = max(min(self._until_ms - now_ms, MS_MAX), 1)
             self._links.send(self._store_id, self)
 
