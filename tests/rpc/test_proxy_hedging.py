@@ -254,6 +254,18 @@ async def test_a_distant_client_keeps_its_proxy_and_seldom_asks_pd(rig):
 
 
 @in_virtual_time
+async def test_clients_of_a_pd_that_stays_slow_do_not_ask_it_in_waves(rig, monkeypatch):
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", 30)
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", 30)
+    rig.pd_delay_s = lambda: 0.08
+    clients = await rig.clients(8)
+    for client in clients:
+        client._proxy.note_pd_time(0.08)  # one slow response alone counts as a pause
+    await rig.work(clients, 90)
+    assert not rig.direct_requests
+
+
+@in_virtual_time
 async def test_a_client_keeps_a_proxy_that_is_late_now_and_then(rig):
     clients = await rig.clients(1)
     rig.proxy_delay_s["a"] = iter([0.05, 0.05, 0.001] * 10).__next__

@@ -75,6 +75,10 @@ def test_a_loop_that_is_full_of_writes_waiting_for_cancelled_ones_is_limited():
     RecoveryRun(190061580027).run()  # they make no requests meanwhile
 
 
+def test_a_crowd_does_not_swamp_a_slow_pd_with_hedges():
+    RecoveryRun(190061580095).run()
+
+
 def test_the_capacity_is_measured_with_the_offered_mix():
     scenario = RecoveryRun(222137581118)  # its busy callers have most of their transfers refused
     scenario.run()

@@ -27,7 +27,8 @@ USE_S_MIN, USE_S_MAX = 10.0, 30.0
 """After a random time between these, the client returns to PD, which may name another proxy."""
 
 HEDGE_S, HEDGE_TRIPS, ALLOWANCE_S_MAX, HALF_LIFE_S = 0.02, 4, 1.0, 3.0
-"""PD is asked too after HEDGE_S plus an allowance of so many of its response times, which fades until measured anew."""
+"""PD is asked too after HEDGE_S plus an allowance of so many of its response times. What one slow response
+has added to it fades, but not what the last two have shown."""
 
 LOSSES_MAX = 3
 """A proxy is slow if PD overtakes it so many times in a row. A pause or an election in PD causes only one loss."""
@@ -78,11 +79,10 @@ class ProxyLink:
 
     def send(self, request: bytes, left_s: float) -> None:
         """Send a request whose callers have ``left_s``, of which a quick PD gets half. Pre: the proxy is idle."""
-        self._heard_s, allowance_s = self._loop.time(), self._faded_allowance_s()
+        self._heard_s, usual_s = self._loop.time(), HEDGE_TRIPS * min(self._pd_times_s)
+        allowance_s = max(self._faded_allowance_s(), min(usual_s, left_s, ALLOWANCE_S_MAX))
         self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX)
-        if HEDGE_TRIPS * min(self._pd_times_s) > left_s:  # hasty hedges and searches would only keep PD slow
-            allowance_s = max(allowance_s, min(left_s, ALLOWANCE_S_MAX))
-        else:
+        if usual_s <= left_s:  # otherwise hasty hedges and searches would only keep PD slow
             allowance_s = min(allowance_s, max(left_s / 2 - HEDGE_S, 0))
             self._head_start_s = min(self._head_start_s, left_s / 3)
         self.handle("request", HEDGE_S + allowance_s)
