@@ -79,6 +79,10 @@ def test_a_crowd_does_not_swamp_a_slow_pd_with_hedges():
     RecoveryRun(190061580095).run()
 
 
+def test_recovery_counts_from_when_a_store_whose_disk_has_hung_may_lead_again():
+    RecoveryRun(259296996122).run()  # until then, two stores have the work of three
+
+
 def test_the_capacity_is_measured_with_the_offered_mix():
     scenario = RecoveryRun(222137581118)  # its busy callers have most of their transfers refused
     scenario.run()

@@ -26,6 +26,7 @@ from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 from flaredb.txn.rows import encode_key
 
 RECOVERY_SECONDS = 5
+TRUST_SECONDS_MAX = 10
 SHARE_MIN = 0.95
 MEASURED_SECONDS = 2
 LOADS = (0.5, 0.5, 0.8, 2, 3, 5)
@@ -138,7 +139,7 @@ class RecoveryRun(Scenario):
         )
 
     def _strike(self, victims: list[Process]) -> None:
-        """Returns when the fault has ended."""
+        """Returns when the fault has ended. That of a disk lasts until PD lets its store lead again."""
         world, cluster, duration_us = self._world, self._cluster, self._fault_ms * MS
         for victim in victims:
             if self._fault == "cut":
@@ -156,6 +157,12 @@ class RecoveryRun(Scenario):
         for worker in self._service.workers:
             if not worker.is_up:
                 worker.start()
+        if self._fault == "hanging disk":
+            world.run_until(world.now_us + TRUST_SECONDS_MAX * SECOND, self._trusts_all_disks)
+
+    def _trusts_all_disks(self) -> bool:
+        pd = self._cluster.pd.core
+        return pd is None or not any(store.stats and store.stats.health.is_slow for store in pd.stores)
 
     def _backlog(self) -> int:
         """The calls that the clients still work on, or the requests that the stores do, whichever are more."""
