@@ -266,6 +266,18 @@ async def test_clients_of_a_pd_that_stays_slow_do_not_ask_it_in_waves(rig, monke
 
 
 @in_virtual_time
+async def test_a_client_leaves_a_slow_proxy_after_a_slow_pd_has_become_quick(rig, monkeypatch):
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MIN", 30)
+    monkeypatch.setattr(timestamp_proxy, "USE_S_MAX", 30)
+    (client,) = await rig.clients(1)
+    for _ in range(2):
+        client._proxy.note_pd_time(0.25)
+    await rig.work([client], 100)
+    rig.proxy_delay_s["a"] = lambda: 0.8
+    assert max(await rig.work([client], 10)) < 0.15
+
+
+@in_virtual_time
 async def test_a_client_keeps_a_proxy_that_is_late_now_and_then(rig):
     clients = await rig.clients(1)
     rig.proxy_delay_s["a"] = iter([0.05, 0.05, 0.001] * 10).__next__

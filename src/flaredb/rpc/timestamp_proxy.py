@@ -28,7 +28,7 @@ USE_S_MIN, USE_S_MAX = 10.0, 30.0
 
 HEDGE_S, HEDGE_TRIPS, ALLOWANCE_S_MAX, HALF_LIFE_S = 0.02, 4, 1.0, 3.0
 """PD is asked too after HEDGE_S plus an allowance of so many of its response times. What one slow response
-has added to it fades, but not what the last two have shown."""
+has added to it fades, but not what the last two have shown, unless the proxy is quicker."""
 
 LOSSES_MAX = 3
 """A proxy is slow if PD overtakes it so many times in a row. A pause or an election in PD causes only one loss."""
@@ -62,7 +62,9 @@ class ProxyLink:
         self._losses = self._failures = 0
         self._is_greeted, self._pd_times_s = False, (0.0, 0.0)
         self._jitter = SystemRandom().uniform(0.5, 1.5)
-        self._head_start_s = self._heard_s = 0.0
+        self._head_start_s = self._asked_s = self._heard_s = 0.0
+        self._took_s = math.inf
+        """The last response time of a proxy. It includes one of PD, so it shows when PD has become quick."""
 
     def offer(self, address: str) -> None:
         """Connect to the proxy that PD has named. A failed one is avoided; after two all are, in case of overload."""
@@ -79,7 +81,8 @@ class ProxyLink:
 
     def send(self, request: bytes, left_s: float) -> None:
         """Send a request whose callers have ``left_s``, of which a quick PD gets half. Pre: the proxy is idle."""
-        self._heard_s, usual_s = self._loop.time(), HEDGE_TRIPS * min(self._pd_times_s)
+        self._asked_s = self._heard_s = self._loop.time()
+        usual_s = HEDGE_TRIPS * min(*self._pd_times_s, self._took_s)
         allowance_s = max(self._faded_allowance_s(), min(usual_s, left_s, ALLOWANCE_S_MAX))
         self._head_start_s = min(HEDGE_TRIPS * (HEDGE_S + self._allowance_s), ALLOWANCE_S_MAX)
         if usual_s <= left_s:  # otherwise hasty hedges and searches would only keep PD slow
@@ -126,7 +129,7 @@ class ProxyLink:
         self._is_greeted, is_wanted = True, self.state in ("asked", "hedged")
         self.handle("response")
         if is_wanted:
-            self._losses = 0
+            self._losses, self._took_s = 0, self._loop.time() - self._asked_s
             self._on_response(data)
 
     def _rotate(self) -> None:
