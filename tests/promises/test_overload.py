@@ -193,6 +193,26 @@ def test_a_ttl_does_not_run_out_while_its_write_waits_at_the_store(sides, per_s)
         assert left_s[0] > 0.5  # the commit itself takes up to a second
 
 
+@pytest.mark.parametrize("expiring", [b"a", b"z"])
+def test_a_ttl_does_not_run_out_while_another_region_of_its_transaction_waits(expiring):
+    async def put(db, timeout):
+        name = b"%d" % rig.rng.getrandbits(60)
+        async with db.transaction(timeout=timeout) as txn:
+            for side in b"a", b"z":
+                await txn.put(side + name, b"", ttl=2 if side == expiring else None)
+        if rig.now_s - began_s > 3 and not left_s:
+            left_s.append(None)
+            with BegunWork():
+                left_s[0] = await db.ttl(expiring + name)
+
+    with Overload(30) as rig:
+        began_s, left_s = rig.now_s, []
+        ended = rig.offer(put, 200, 1.5, limit_s=30)
+        rig.wait(20)
+        assert (len(ended), failures(ended)) == (300, [])
+        assert left_s[0] > 0.5
+
+
 def test_writes_that_wait_at_the_store_do_not_fill_it_with_heartbeats():
     """They read nothing, so their first request takes a lock. It is work for two thirds of the time."""
 

@@ -61,9 +61,12 @@ class FirstRequest(RoutedCall):
         """When its plan has asked for it, and until when the store may hold it."""
         self._place = permit
         """Its claim at the limiter."""
+        self._fresh_ms = self._fresh_until_ms(run)
+
+    def _fresh_until_ms(self, run: PlanRun) -> int:
+        """A ttl may count from the timestamp in a request, which is therefore not sent any later than this."""
         ttl_ms = _running_ttl_ms(run.step.command)
-        self._fresh_ms = self._asked_ms + max(int(SHORT_WAIT * ttl_ms), TOLERANCE_MS_MIN) if ttl_ms else self.due_ms
-        """A ttl may count from the timestamp in the request, which therefore waits no longer than this."""
+        return self._asked_ms + max(int(SHORT_WAIT * ttl_ms), TOLERANCE_MS_MIN) if ttl_ms else run.due_ms
 
     def _latest_ms(self, end_ms: int) -> int:
         """When the store must let the request in at the latest, for its call to be over by ``end_ms``."""
@@ -164,12 +167,15 @@ class FirstRequest(RoutedCall):
         has_left = self._run.is_given_up()
         self._run.answered(outcome)
         for run in self.followers:
-            if type(outcome) not in FAILURES:
-                self._links.send(run.step.route.store_id, run, run.step.is_limited)
-            elif has_left and not run.is_given_up():  # only one of a transaction's calls was cancelled
+            is_orphan = has_left and not run.is_given_up()  # only one of a transaction's calls was cancelled
+            if type(outcome) in FAILURES and not is_orphan:
+                run.answered(unsent)
+            elif self._fresh_until_ms(run) <= self._limiter.now_ms() < run.due_ms:
+                run.answered(_OUTDATED)
+            elif type(outcome) in FAILURES:
                 self._resend(run)
             else:
-                run.answered(unsent)
+                self._links.send(run.step.route.store_id, run, run.step.is_limited)
 
 
 def note_sent(permit: Permit, run: PlanRun, links: KvLinks) -> None:
