@@ -169,6 +169,18 @@ def test_overlapping_calls_of_a_transaction_do_not_pass_the_queue(read):
         assert rig.goodput(ended, 4) > 0.8 * 45  # as with one read after the other
 
 
+def test_overlapping_reads_at_two_full_stores_are_admitted_together():
+    async def work(txn):
+        await read_together(txn, [b"%b%d" % (side, rig.rng.getrandbits(40)) for side in (b"a", b"z")])
+
+    with Overload(stores=2) as rig:
+        assert rig.leads(b"a") != rig.leads(b"z")
+        rig.cluster.stores[1].costs = rig.store.costs
+        ended = rig.offer(lambda db, timeout: db.run_transaction(work, timeout=timeout), 500, 7)
+        rig.wait(7)
+        assert rig.goodput(ended, 4) > 0.8 * 200
+
+
 def test_a_cancelled_read_at_a_stalled_store_does_not_hold_up_its_transaction_at_another():
     async def work(txn):
         with suppress(TimeoutError):

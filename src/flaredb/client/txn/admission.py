@@ -141,7 +141,7 @@ class Admission:
         self._calls.charge(permit)
         self._last_store_id = run.step.route.store_id
         for first, runs in self._held.get(permit, {}).items():
-            if _share_their_fate(first, run):
+            if _share_their_fate(first, run, self._links):
                 runs.append(run)
                 return
         if self._may_wait(permit, run):
@@ -258,8 +258,10 @@ class Admission:
             limiter.close()
 
 
-def _share_their_fate(first: PlanRun, run: PlanRun) -> bool:
-    """True for requests of one plan or commit, and for those that would wait at one store until the same time."""
+def _share_their_fate(first: PlanRun, run: PlanRun, links: KvLinks) -> bool:
+    """True for requests of one plan or commit, and for those that would both wait, and until the same time."""
     if first.answer.done == run.answer.done or first.method.name == run.method.name == "KvPrewrite":
         return True
-    return first.step.route.store_id == run.step.route.store_id and abs(first.due_ms - run.due_ms) <= TICK_MS
+    store_id = run.step.route.store_id
+    would_wait = store_id == first.step.route.store_id or links.last_delay_ms(store_id) >= BEHIND_MS
+    return would_wait and abs(first.due_ms - run.due_ms) <= TICK_MS
