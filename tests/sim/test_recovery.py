@@ -79,8 +79,9 @@ def test_a_crowd_does_not_swamp_a_slow_pd_with_hedges():
     RecoveryRun(190061580095).run()
 
 
-def test_recovery_counts_from_when_a_store_whose_disk_has_hung_may_lead_again():
-    RecoveryRun(259296996122).run()  # until then, two stores have the work of three
+@pytest.mark.parametrize("seed", nightly_after(1, (2476194082, 259296996122)))
+def test_recovery_counts_from_when_a_store_whose_disk_has_hung_may_lead_again(seed):
+    RecoveryRun(seed).run()  # until then, two stores have the work of three
 
 
 def test_the_capacity_is_measured_with_the_offered_mix():

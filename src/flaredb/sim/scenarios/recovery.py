@@ -26,7 +26,9 @@ from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 from flaredb.txn.rows import encode_key
 
 RECOVERY_SECONDS = 5
-TRUST_SECONDS_MAX = 10
+SHUNNED_SECONDS_MAX = 10
+"""A store whose disk has hung leads nothing for a while. The others then have more than half of what they can do."""
+
 SHARE_MIN = 0.95
 MEASURED_SECONDS = 2
 LOADS = (0.5, 0.5, 0.8, 2, 3, 5)
@@ -139,8 +141,9 @@ class RecoveryRun(Scenario):
         )
 
     def _strike(self, victims: list[Process]) -> None:
-        """Returns when the fault has ended. That of a disk lasts until PD lets its store lead again."""
+        """Returns when the fault has ended. That of a disk lasts until the leaders are spread as before."""
         world, cluster, duration_us = self._world, self._cluster, self._fault_ms * MS
+        most_leaders = self._most_leaders()
         for victim in victims:
             if self._fault == "cut":
                 cluster.network.isolated.add(victim.name)
@@ -158,11 +161,11 @@ class RecoveryRun(Scenario):
             if not worker.is_up:
                 worker.start()
         if self._fault == "hanging disk":
-            world.run_until(world.now_us + TRUST_SECONDS_MAX * SECOND, self._trusts_all_disks)
+            world.run_until(world.now_us + SHUNNED_SECONDS_MAX * SECOND, lambda: self._most_leaders() <= most_leaders)
 
-    def _trusts_all_disks(self) -> bool:
-        pd = self._cluster.pd.core
-        return pd is None or not any(store.stats and store.stats.health.is_slow for store in pd.stores)
+    def _most_leaders(self) -> int:
+        stores = (node.store for node in self._cluster.stores if node.store)
+        return max(sum(peer.is_leader for peer in store.peers.values()) for store in stores)
 
     def _backlog(self) -> int:
         """The calls that the clients still work on, or the requests that the stores do, whichever are more."""
