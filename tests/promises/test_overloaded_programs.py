@@ -181,16 +181,25 @@ def test_overlapping_reads_at_two_full_stores_are_admitted_together():
         assert rig.goodput(ended, 4) > 0.8 * 200
 
 
-def test_a_cancelled_read_at_a_stalled_store_does_not_hold_up_its_transaction_at_another():
-    async def work(txn):
+@pytest.mark.parametrize(("others_per_s", "overlaps"), [(0, False), (230, False), (230, True)])
+def test_a_cancelled_read_at_a_stalled_store_does_not_hold_up_its_transaction_at_another(others_per_s, overlaps):
+    async def read_briefly(txn):
         with suppress(TimeoutError):
             async with asyncio.timeout(0.2):
                 await txn.get(slow)
-        await txn.get(healthy)
+
+    async def work(txn):
+        if overlaps:
+            await asyncio.gather(read_briefly(txn), txn.get(healthy))
+        else:
+            await read_briefly(txn)
+            await txn.get(healthy)
 
     with Overload(1, stores=2) as rig:
         slow, healthy = sorted((b"a", b"z"), key=rig.leads, reverse=True)
         assert [rig.leads(slow), rig.leads(healthy)] == [True, False]
+        rig.cluster.stores[1].costs = rig.store.costs
+        rig.offer(lambda db, timeout: db.get(healthy, timeout=timeout), others_per_s, 4)
         rig.offer(lambda db, timeout: db.get(slow, timeout=timeout), 600, 1)
         rig.wait(1)
         rig.store.pause(4 * SECOND)

@@ -63,6 +63,7 @@ class PlanRun(RoutedCall):
 
     @tag.setter
     def tag(self, tag: int) -> None:
+        """It counts for a plan without a permit."""
         self._tag = tag
 
     def answered(self, outcome: Any) -> None:

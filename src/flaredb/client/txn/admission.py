@@ -51,7 +51,7 @@ class Admission:
         self._cancellations: dict[int, ObservedTimeouts] = {}
         """By tag, and by the negative size of a time limit."""
         self._held: dict[Permit, dict[PlanRun, list[PlanRun]]] = {}
-        """The requests that wait together, by the first of them. A transaction can have several groups."""
+        """The requests that wait together, by the one that the others follow. A transaction can have several groups."""
         self._paused: dict[FirstRequest, Callable[[], None]] = {}
         """What ends each first request that waits to be sent again."""
         self._woken: dict[Limiter, None] = {}
@@ -178,7 +178,7 @@ class Admission:
         command: object = first.step.command
 
         def end() -> None:
-            del held[first]
+            del held[run]
             if not held:
                 del self._held[permit]
             self._core.overload.note_response()
@@ -187,6 +187,7 @@ class Admission:
 
         candidates = (run for run in runs if not run.step.is_limited)
         runs.remove(run := max(candidates, key=lambda each: self._links.last_delay_ms(each.step.route.store_id)))
+        held[run] = held.pop(first)
         if (name := (run.step.route.store_id, permit.tag)) not in self._stores:
             self._stores[name] = StoreLimiter(self._core.now_ms, self._wake)
         resend = partial(self.send, permit)
@@ -194,6 +195,15 @@ class Admission:
         if self._is_closed:
             self._stores[name].close()
         self._keep_ticking()
+
+    def _free_followers(self) -> None:
+        """Let no request wait for one at another store whose caller has left. That store may never respond."""
+        groups = [(permit, *group) for permit, held in self._held.items() for group in held.items()]
+        for permit, first, runs in groups:
+            for run in list(runs) if first.is_given_up() else ():
+                if not (run.is_given_up() or _share_their_fate(first, run, self._links)):
+                    runs.remove(run)
+                    self.send(permit, run)
 
     # ------------------------------------------------ ticks
 
@@ -229,11 +239,12 @@ class Admission:
             self._core.start_admitting()
         if self._last_given_up is not driver.core.last_given_up and now_ms >= self._next_search_ms:
             self._last_given_up = driver.core.last_given_up
-            self._next_search_ms = now_ms + (waiting + len(self._paused)) // SEARCHED_PER_MS
+            self._next_search_ms = now_ms + (waiting + len(self._held)) // SEARCHED_PER_MS
             for limiter in busy:
                 limiter.drop_departed()
             for request in [each for each in self._paused if each.is_unwanted()]:  # later writes may wait for it
                 self._paused.pop(request)()
+            self._free_followers()
         self._calls.tick(now_ms - due_ms)
         kinds = Counter(store_id for (store_id, _), limiter in self._stores.items() if limiter.running)
         for (store_id, tag), limiter in self._stores.items():  # half of a connection is kept for work that has begun
@@ -263,5 +274,6 @@ def _share_their_fate(first: PlanRun, run: PlanRun, links: KvLinks) -> bool:
     if first.answer.done == run.answer.done or first.method.name == run.method.name == "KvPrewrite":
         return True
     store_id = run.step.route.store_id
-    would_wait = store_id == first.step.route.store_id or links.last_delay_ms(store_id) >= BEHIND_MS
-    return would_wait and abs(first.due_ms - run.due_ms) <= TICK_MS
+    if store_id != first.step.route.store_id and (first.is_given_up() or links.last_delay_ms(store_id) < BEHIND_MS):
+        return False
+    return abs(first.due_ms - run.due_ms) <= TICK_MS
