@@ -79,9 +79,12 @@ def test_a_crowd_does_not_swamp_a_slow_pd_with_hedges():
     RecoveryRun(190061580095).run()
 
 
-@pytest.mark.parametrize("seed", nightly_after(1, (2476194082, 259296996122)))
-def test_recovery_counts_from_when_a_store_whose_disk_has_hung_may_lead_again(seed):
-    RecoveryRun(seed).run()  # until then, two stores have the work of three
+def test_a_store_forgets_the_long_round_in_which_its_disk_has_hung():
+    RecoveryRun(2476194082).run()  # it is behind again 13 s later
+
+
+def test_recovery_counts_from_when_a_store_whose_disk_has_hung_may_lead_again():
+    RecoveryRun(259296996122).run()  # until then, two stores have the work of three
 
 
 def test_the_capacity_is_measured_with_the_offered_mix():

@@ -126,6 +126,8 @@ class NewWork:
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         if not self._is_pacing:
+            if now_s > self._emptied_s + MEMORY_SECONDS:  # its averages fade only while there are rounds
+                self._pace = Pace()
             self._is_pacing, self._emptied_s = True, now_s
             loop.call_soon(self._run_round, now_s - self._lag_s, False)
         self._shares[request.tag].add(Waiter(stream, number, request, now_s, now_s + wait_ms / 1000))
