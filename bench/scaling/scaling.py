@@ -34,7 +34,9 @@ from flaredb.server.settings.toml_file import merge
 from flaredb.sim.world import MS, SECOND
 from flaredb.tuples import pack
 
-EVEN_WORKS = ("gets", "puts", "pages")
+EVEN_WORKS = ("gets", "pages", "puts")
+"""They share clusters. Puts come last, because they make PD name proxies for timestamps, which outlast them."""
+
 WORKS = (*EVEN_WORKS, "inserts")
 TURNS, STILL_S = 10, 50
 SETTLING_SHARE = 0.15
