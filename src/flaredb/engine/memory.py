@@ -33,7 +33,8 @@ Keep = Literal["synced", "prefix", "all"]
 """Which unsynced batches survive a crash: none, a random prefix, or all."""
 
 _OPERATION_OVERHEAD_BYTES = 8
-_FRESH_KEYS_INSERTED_ONE_BY_ONE = 8
+_FRESH_KEYS_INSERTED_ONE_BY_ONE = 256
+"""A sort compares all keys, whereas an insert only moves their pointers, which is hundreds of times quicker."""
 
 
 @dataclass(slots=True)
