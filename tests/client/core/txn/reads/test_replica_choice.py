@@ -77,7 +77,7 @@ def test_slower_followers_get_less_unless_they_have_shortened_the_queue():
     client.read(10)
     client.follow(2, 18)
     client.follow(3, 14)
-    assert client.shares() == [3 / 4, 1 / 12, 1 / 6]
+    assert client.shares() == [13 / 16, 1 / 16, 1 / 8]
     client.read(4)
     client.follow(2, 10)
     client.follow(3, 10)

@@ -26,8 +26,8 @@ SLOW_SMOOTHING_S = 0.5
 WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
-SLOWDOWN_MAX = 1.2
-"""Of the mean time of all reads, over that of the leader without followers."""
+SLOWDOWN_MAX = 1.15
+"""Of the mean time of all reads, over that of the leader without followers. That is a peak, and so a little too high."""
 
 RELIEF_MAX = 3
 """Two followers shorten a leader's queue by this factor. If it has shrunk more, so has the load."""
