@@ -29,7 +29,10 @@ from flaredb.sim.system.process import SERVER_COSTS, Costs
 from flaredb.sim.workloads.service import Service, Worker
 from flaredb.sim.world import MS, SECOND, Sink, Violation, World
 
-RATE_MIN, GAIN_MIN = 0.8, 1.2
+RATE_MIN = 0.8
+GAIN_MIN, SICK_GAIN_MIN = 1.2, 1.1
+"""For a crowd on one region, with two healthy followers and with one."""
+
 LONG_US, SHORT_WAIT_US = 100 * MS, 500 * MS
 """By so much a read may be slower than all without the option: any read, and one that has a short wait."""
 
@@ -162,7 +165,8 @@ class SickReplicas(Scenario):
 
     def _check(self, plain: _Way, spread: _Way) -> None:
         is_hot = self._readers == "a crowd" and len(self._keys) == 1 and self._fault != "far leader"
-        if self.ratio < (GAIN_MIN if is_hot else RATE_MIN):
+        gain_min = GAIN_MIN if self._fault == "none" else SICK_GAIN_MIN
+        if self.ratio < (gain_min if is_hot else RATE_MIN):
             raise Violation(f"with replica_read the rate is {self.ratio:.2f} of that without ({self.summary})")
         if self._fault == "far leader":
             return
