@@ -17,7 +17,7 @@ BUGS = {
     "a far follower gets its share": (BLIND, "far", "a lone caller", 1),
     "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 1),
     "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 1),
-    "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 1),
+    "a follower has all the time": ([(replica_reads, "WAIT_MIN_MS", 10_000)], "frozen", "a crowd", 1),
 }
 
 
@@ -25,6 +25,17 @@ BUGS = {
 @pytest.mark.parametrize("readers", nightly_after(1, sorted(READERS, key=lambda readers: readers != "a crowd")))
 def test_readers_keep_their_rate(fault, readers):
     SickReplicas(len(fault + readers), fault=fault, readers=readers).run()
+
+
+@pytest.mark.parametrize("seed", nightly_after(1, [159590547016, 21]))
+def test_a_burst_does_not_excuse_a_follower_that_is_far_afterwards(seed):
+    run = SickReplicas(seed, fault="far", readers="a crowd", regions=1)
+    assert "after a burst" in run.summary
+    run.run()
+
+
+def test_readers_keep_their_rate_if_the_times_of_a_far_leader_vary():
+    SickReplicas(2, fault="far leader", readers="a crowd", regions=1).run()
 
 
 @pytest.mark.parametrize("bug", nightly_after(2, list(BUGS)))
