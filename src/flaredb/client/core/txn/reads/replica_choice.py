@@ -27,7 +27,7 @@ WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
 SLOWDOWN_MAX = 1.15
-"""Of the mean time of all reads, over that of the leader without followers. That is a peak, and so a little too high."""
+"""Of the mean time of all reads, over that of the leader without followers. That is a peak, so it is rather high."""
 
 RELIEF_MAX = 3
 """Two followers shorten a leader's queue by this factor. If it has shrunk more, so has the load."""
