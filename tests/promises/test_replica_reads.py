@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from flaredb import aio
-from flaredb.client.core.txn.reads.replica_reads import WAIT_MIN_MS, ReplicaReads
+from flaredb.client.core.txn.reads.replica_reads import SPARE_MS, ReplicaReads
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.features import Features
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
@@ -23,7 +23,7 @@ from .rig import Rig
 pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
 
 KEY = b"hot"
-SHORT_WAIT_S = (WAIT_MIN_MS + 100) / 1000
+SHORT_WAIT_S = (SPARE_MS + 100) / 1000
 
 
 @dataclass
@@ -137,7 +137,7 @@ def test_followers_stay_in_use_while_all_stores_are_slow():
     async def test(rig):
         db = await opened(rig, is_eager=True)
         for node in rig.cluster.stores:
-            rig.cluster.network.slow_down(node.name, "test", 3 * WAIT_MIN_MS * MS)
+            rig.cluster.network.slow_down(node.name, "test", 3 * SPARE_MS * MS)
         await readers(rig, lambda: db.get(KEY), 40)
         assert len(await readers(rig, lambda: db.get(KEY), 30)) == 3
 

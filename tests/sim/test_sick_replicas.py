@@ -3,7 +3,7 @@
 import pytest
 
 from flaredb.client.core.txn.reads import replica_reads
-from flaredb.client.core.txn.reads.replica_choice import ReplicaChoice
+from flaredb.client.core.txn.reads.replica_choice import FollowerTimes, ReplicaChoice
 from flaredb.sim.machines.eager_choice import EagerChoice
 from flaredb.sim.scenarios.sick_replicas import FAULTS, READERS, SickReplicas
 from flaredb.sim.world import Violation
@@ -12,12 +12,14 @@ from tests.marks import nightly_after
 pytestmark = pytest.mark.thorough
 
 BLIND = [(ReplicaChoice, "helpers", EagerChoice.helpers), (ReplicaChoice, "choose", EagerChoice.choose)]
+STALE = [(FollowerTimes, "note", lambda *_: None)]
 
 BUGS = {
     "a far follower gets its share": (BLIND, "far", "a lone caller", 1),
+    "a follower's mean never rises": (STALE, "far", "a crowd", 1),
     "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 1),
     "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 1),
-    "a follower has all the time": ([(replica_reads, "WAIT_MIN_MS", 10_000)], "frozen", "a crowd", 1),
+    "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 1),
 }
 
 
@@ -28,7 +30,7 @@ def test_readers_keep_their_rate(fault, readers):
 
 
 @pytest.mark.parametrize("seed", nightly_after(1, [159590547016, 21]))
-def test_a_burst_does_not_excuse_a_follower_that_is_far_afterwards(seed):
+def test_a_follower_that_becomes_far_after_a_burst_is_left_within_two_seconds(seed):
     run = SickReplicas(seed, fault="far", readers="a crowd", regions=1)
     assert "after a burst" in run.summary
     run.run()

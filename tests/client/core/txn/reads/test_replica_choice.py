@@ -77,7 +77,7 @@ def test_slower_followers_get_less_unless_they_have_shortened_the_queue():
     client.read(10)
     client.follow(2, 18)
     client.follow(3, 14)
-    assert client.shares() == [13 / 16, 1 / 16, 1 / 8]
+    assert client.shares() == [7 / 8, 1 / 24, 1 / 12]
     client.read(4)
     client.follow(2, 10)
     client.follow(3, 10)

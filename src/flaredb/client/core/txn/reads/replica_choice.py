@@ -26,7 +26,7 @@ SLOW_SMOOTHING_S = 0.5
 WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
-SLOWDOWN_MAX = 1.15
+SLOWDOWN_MAX = 1.1
 """Of the mean time of all reads, over that of the leader without followers. That is a peak, so it is rather high."""
 
 RELIEF_MAX = 3

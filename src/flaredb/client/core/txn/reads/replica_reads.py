@@ -21,11 +21,8 @@ from flaredb.model.features import Feature
 from flaredb.model.outcomes import FAILURES, NotSent, Refusal
 from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet, KvScan, ListEntries, is_for_any_replica
 
-WAIT_TIMES, WAIT_MIN_MS = 3, 100
-"""A follower gets so many times what the leader needs at present, and at least that long, for a pause of its process.
-
-A read waits in the follower's own queue, for its question to the leader that is under way, and for the next one.
-"""
+WAIT_TIMES, SPARE_MS = 4, 100
+"""A follower gets so many times what it or the leader usually needs, and that much more for a pause of its process."""
 
 TRUST_MS = 1_000
 """The first read of a region after this time goes the ordinary way, so that the client learns of a new leader."""
@@ -81,17 +78,21 @@ class ReplicaReads:
 
     def _ask_follower(self, core: TxnCore, step: AskStore, follower: Route) -> Plan[Any]:
         choice, now_ms = self._choice, core.now_ms()
-        wait_ms = _wait_ms(choice.leaders[step.route.store_id].mean_s)
-        due_ms = now_ms + min(wait_ms, (step.due_ms - now_ms) // 2)
+        due_ms = now_ms + min(self._wait_ms(step.route, follower), (step.due_ms - now_ms) // 2)
         times, began_s = choice.followers[follower.store_id], choice.now_s()
         outcome = yield core.ask_store(step.command, follower, due_ms, is_extended=step.is_extended)
-        if type(outcome) not in FAILURES and core.now_ms() <= now_ms + wait_ms:  # only sweeps end a late request
+        if type(outcome) not in FAILURES:
             times.note(choice.now_s() - began_s)
             return outcome
         if times.is_known:  # of the reads that fail together, only the first
             yield Background(_look_up(core, _first_key(step.command), follower, outcome), is_finished=False)
         times.note_failure(choice.now_s() - began_s)
         return outcome
+
+    def _wait_ms(self, leader: Route, follower: Route) -> int:
+        choice = self._choice
+        usual_s = max(choice.leaders[leader.store_id].mean_s, choice.followers[follower.store_id].mean_s)
+        return int(WAIT_TIMES * 1_000 * usual_s) + SPARE_MS
 
     def _probe(self, core: TxnCore, key: bytes, leader: Route, follower: Route) -> Plan[None]:
         """Time a get, and the question for the version, which a store answers by itself."""
@@ -102,8 +103,7 @@ class ReplicaReads:
         connecting = [] if times.is_known else [question]
         took_s = []
         for get in *connecting, read, question:
-            usual_s = max(self._choice.leaders[leader.store_id].mean_s, times.mean_s)  # nobody waits for a far one
-            began_s, due_ms = now_s(), core.now_ms() + _wait_ms(usual_s)
+            began_s, due_ms = now_s(), core.now_ms() + self._wait_ms(leader, follower)
             outcome = yield core.ask_store(get, follower, due_ms, is_extended=True)
             took_s.append(now_s() - began_s)
             if type(outcome) in FAILURES:
@@ -111,10 +111,6 @@ class ReplicaReads:
                 yield from _look_up(core, key, follower, outcome)
                 return
         times.note_probe(*took_s[-2:])
-
-
-def _wait_ms(usual_s: float) -> int:
-    return max(int(WAIT_TIMES * 1_000 * usual_s), WAIT_MIN_MS)
 
 
 def _look_up(core: TxnCore, key: bytes, failed: Route, outcome: Any) -> Plan[None]:
