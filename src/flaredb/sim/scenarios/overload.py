@@ -59,6 +59,9 @@ FAIR_LIMIT_SECONDS, FAIR_SLOWDOWN = 0.25, 30
 this long, and so many times their time in an idle cluster.
 """
 
+SHARES_MAX = (2 / 3, 0.45, 0.25)
+"""Of their time limit, what steady calls take at most: with no, one or more causes of uneven times (admission.md)."""
+
 FLOODS = (1.3, 2, 3, 5)
 ROWS_PER_ITEM = 5
 """So many further rows of a request cost a store as much as another request."""
@@ -270,8 +273,9 @@ class OverloadRun(Scenario):
         elif self._bottleneck == "follower":
             main.per_s = rng.choice((0.8, 1)) * left / main.cost_s
         elif main.call == "job" or rng.random() < 0.7:
-            is_uneven = main.functions > 1 or main.is_short_lived or main.call == "report" or len(self._full) > 1
-            share = min(rng.choice((0.3, 0.6, 0.75)), 0.45 if is_uneven else 2 / 3)  # admission.md has these limits
+            is_hurried = (main.limit_s or math.inf) < FAIR_LIMIT_SECONDS
+            causes = main.functions > 1, main.is_short_lived, main.call == "report", len(self._full) > 1, is_hurried
+            share = min(rng.choice((0.3, 0.6, 0.75)), SHARES_MAX[min(sum(causes), 2)])
             wait_s = share * min(main.limit_s or 5, 5)
             main.callers = min(max(int(wait_s * left / main.cost_s), 2), 64)
         else:
