@@ -142,6 +142,10 @@ def test_a_rolling_restart_repeats_exactly():
     assert first._world.trace_hash() == second._world.trace_hash()
 
 
+def test_a_rolling_restart_goes_on_if_the_leader_of_pd_changes_during_a_status():
+    OrdinaryLoad(99808664010).run()
+
+
 def test_a_store_that_never_stops_is_found(monkeypatch):
     monkeypatch.setattr(StoreNode, "hand_over", lambda _node: asyncio.Event().wait())
     monkeypatch.setattr("flaredb.sim.workloads.maintenance.PATIENCE_SECONDS", 10)

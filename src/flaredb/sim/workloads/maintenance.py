@@ -38,7 +38,10 @@ class Maintenance(Process):
 
     def trouble(self) -> str:
         """What ``flaredb status`` says if it fails; empty if the cluster is healthy."""
-        verdict = judge(gather(Pd(self._cluster.pd.leader_address())))
+        try:
+            verdict = judge(gather(Pd(self._cluster.pd.leader_address())))
+        except PdRefused as refusal:  # as while PD's leadership returns to the leader-zones
+            return str(refusal)
         self.world.trace("all", "status", verdict.sentence)
         return verdict.sentence if verdict.level else ""
 
