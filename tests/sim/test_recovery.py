@@ -87,6 +87,10 @@ def test_recovery_counts_from_when_a_store_whose_disk_has_hung_may_lead_again():
     RecoveryRun(259296996122).run()  # until then, two stores have the work of three
 
 
+def test_a_burst_of_arrivals_is_no_backlog():
+    RecoveryRun(71421002020).run()  # it falls on the end of the measured time
+
+
 def test_the_capacity_is_measured_with_the_offered_mix():
     scenario = RecoveryRun(222137581118)  # its busy callers have most of their transfers refused
     scenario.run()

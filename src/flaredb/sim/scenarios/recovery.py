@@ -11,6 +11,7 @@ the cluster can serve must succeed. A peak above the capacity is over when the f
 from __future__ import annotations
 
 from dataclasses import replace
+from statistics import median_high
 from typing import cast
 
 from flaredb import aio
@@ -31,6 +32,9 @@ SHUNNED_SECONDS_MAX = 10
 
 SHARE_MIN = 0.95
 MEASURED_SECONDS = 2
+BACKLOG_SAMPLES = 8
+"""Calls arrive at random, so a single sample can meet a burst."""
+
 LOADS = (0.5, 0.5, 0.8, 2, 3, 5)
 PEAK_SECONDS = 6
 GOODPUT_MIN = 0.6
@@ -99,9 +103,11 @@ class RecoveryRun(Scenario):
         world.trace("all", "fault", about)
         self._strike(victims)
         world.run_until(world.now_us + RECOVERY_SECONDS * SECOND)
-        first = len(service.calls)
-        world.run_until(world.now_us + MEASURED_SECONDS * SECOND)
-        calls, backlog = service.calls[first:], self._backlog()
+        first, backlogs = len(service.calls), []
+        for _ in range(BACKLOG_SAMPLES):
+            world.run_until(world.now_us + MEASURED_SECONDS * SECOND // BACKLOG_SAMPLES)
+            backlogs.append(self._backlog())
+        calls, backlog = service.calls[first:], median_high(backlogs)
         service.is_stopped = True
         world.run_until(world.now_us + int(self._limit_s * SECOND))
         if (share := sum(call.has_succeeded for call in calls) / max(len(calls), 1)) < SHARE_MIN:
