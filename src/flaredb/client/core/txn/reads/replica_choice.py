@@ -27,7 +27,10 @@ WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
 SLOWDOWN_MAX = 1.1
-"""Of the mean time of all reads, over that of the leader without followers. That is a peak, so it is rather high."""
+"""Of the mean time of all reads, over that of the leader without followers.
+
+The leader's time is the peak of a varying mean, so the true slowdown can be greater. It must stay below 1 / 0.8.
+"""
 
 RELIEF_MAX = 3
 """Two followers shorten a leader's queue by this factor. If it has shrunk more, so has the load."""
