@@ -29,7 +29,7 @@ from flaredb.tuples import pack as pack_tuple
 from tests.cli.rig import run as run_here
 from tests.integration.busy_stores import busy_cluster, read_until_spread
 from tests.patience import HANG_S
-from tests.releases import database, machines, modelled, sampled, versioned
+from tests.releases import claims, database, machines, modelled, sampled, versioned
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -290,6 +290,14 @@ def record_samples(directory):
     pack(directory, "-samples")
 
 
+def record_claims(directory):
+    with flaredb.open(directory, timeout=HANG_S) as db:
+        run(*KEEP_VERSIONS, "--db", directory)
+        claims.write(db)
+    assert claims.count_receipts(directory / "store")
+    pack(directory, "-claims")
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary, contextlib.chdir("/"):  # PD stores the working directory
         record_cluster(Path(temporary))
@@ -300,3 +308,4 @@ if __name__ == "__main__":
         record_placement(Path(temporary, "placement"))
         record_machines(Path(temporary, "machines"))
         record_samples(Path(temporary, "samples"))
+        record_claims(Path(temporary, "claims"))
