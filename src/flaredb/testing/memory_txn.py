@@ -8,8 +8,8 @@ from collections.abc import Callable
 from itertools import count
 from typing import Any
 
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.pages import has_only_values
+from flaredb.model.releases import STORE_VERSION
 from flaredb.model.timestamps import first_timestamp
 from flaredb.store.txn.single_gets import is_cut, is_single_read, refuse_read
 from flaredb.store.watches.feeds import RegionFeeds

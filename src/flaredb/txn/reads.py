@@ -10,9 +10,9 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from flaredb.model.errors import BEHIND_SAFE_POINT
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.keys import plain_key_from
 from flaredb.model.pages import rows_in_page, size_of_rows
+from flaredb.model.releases import STORE_VERSION
 from flaredb.txn.answers import (
     Abort,
     ConflictReason,

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 
 from flaredb.cli.doctor.findings import Finding, ok, problem, warning
 from flaredb.cli.status.view import size
-from flaredb.model.features import version_numbers
 from flaredb.model.limits import MIB
 from flaredb.model.pythons import NEWEST_PYTHON, explain_switch
+from flaredb.model.releases import version_numbers
 from flaredb.status.words import ago
 
 CLOCK_WARN_S = 0.5
