@@ -23,7 +23,6 @@ from flaredb.sim.world import MS, SECOND, World
 
 def admitting(seed):
     options = replace(draw_plans(seed, 6), admission=True, splits_min=0, moves_min=0)
-    options.faults.upgrade_ms = 0
     options.workload = replace(options.workload, transactional=4, client_deaths=0.2)
     return options.without_scenarios()
 

@@ -15,7 +15,6 @@ from .clock_mutants import CLOCK_MUTANTS
 from .conditional_mutants import CONDITIONAL_MUTANTS
 from .database_mutants import DATABASE_MUTANTS
 from .expiry_mutants import EXPIRY_MUTANTS
-from .feature_mutants import FEATURE_MUTANTS
 from .follower_mutants import FOLLOWER_MUTANTS
 from .frequent_bugs import FREQUENT, SHORT_RUNS, short_run
 from .index_mutants import INDEX_MUTANTS
@@ -27,7 +26,7 @@ from .txn_mutants import TXN_MUTANTS
 from .watch_mutants import WATCH_MUTANTS
 
 ALL = MUTANTS + TXN_MUTANTS + BACKUP_MUTANTS + EXPIRY_MUTANTS + CLOCK_MUTANTS + MERGE_MUTANTS + LINK_MUTANTS
-ALL += DATABASE_MUTANTS + WATCH_MUTANTS + FEATURE_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS + CONDITIONAL_MUTANTS
+ALL += DATABASE_MUTANTS + WATCH_MUTANTS + ADD_MUTANTS + RANGE_MUTANTS + CONDITIONAL_MUTANTS
 ALL += INDEX_MUTANTS + APPLICATION_MUTANTS + FOLLOWER_MUTANTS
 CONTROL_SECONDS = 10
 """The longest run without the bug."""

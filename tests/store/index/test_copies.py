@@ -3,7 +3,6 @@
 import pytest
 
 from flaredb.model.commands import PUT_EXPIRING, Write
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange, TransferLeader
 from flaredb.model.region import Peer
 from flaredb.sim.checks.indexes import disagreements
@@ -12,7 +11,6 @@ from flaredb.store.txn import garbage
 from flaredb.txn.rows import encode_key
 from tests.store.harness import CONFIG, Cluster, region
 from tests.store.snapshots.test_head_start import Transfer
-from tests.store.txn.test_expiring import hear
 from tests.store.txn.test_garbage import raise_safe_point
 
 from .test_costs import HOUR_MS, collect, fill, next_period, put, rows_read, started
@@ -74,7 +72,7 @@ class Arriving(Movable):
     def __init__(self):
         config = CONFIG.changed(sweep_interval_ms=100, bulk_load_bytes_min=0)
         Cluster.__init__(self, [region(1, b"", b"x"), region(2, b"x", stores=(2, 3, 4))], stores=4, config=config)
-        self.leader = hear(self, STORE_VERSION).await_leader(1)
+        self.leader = self.await_leader(1)
         for _ in range(2):
             put(self, [b"a"], ttl_ms=HOUR_MS)
         self.do(Write([(PUT_EXPIRING, 0, b"far", b"v", HOUR_MS), (PUT_EXPIRING, 0, b"near", b"v", 700)], 9))

@@ -3,13 +3,11 @@
 import pytest
 
 from flaredb.model.commands import PUT_EXPIRING, TxnRead, Write
-from flaredb.model.features import STORE_VERSION
 from flaredb.txn import feed
 from flaredb.txn.commits import ReadCommits, behind
 from tests.store.harness import CONFIG
 from tests.store.test_scans import counting
 from tests.store.txn.rig import Rig, prewrite
-from tests.store.txn.test_expiring import hear
 from tests.store.txn.test_garbage import raise_safe_point
 from tests.store.txn.test_ranges import delete_range
 
@@ -17,7 +15,7 @@ HOUR_MS = 3_600_000
 
 
 def started():
-    return hear(Rig(CONFIG.changed(sweep_interval_ms=100)), STORE_VERSION)
+    return Rig(CONFIG.changed(sweep_interval_ms=100))
 
 
 def put(rig, keys, value=b"v", ttl_ms=0):

@@ -5,7 +5,6 @@ import pytest
 from flaredb.engine.base import BadBlock
 from flaredb.engine.rocks import open_rocks
 from flaredb.model.commands import PUT_EXPIRING, TxnRead, Write
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.model.region import Peer
 from flaredb.store.index.change_index import ChangeIndex
@@ -17,7 +16,6 @@ from flaredb.txn.rows import encode_key
 from tests.store import harness
 from tests.store.test_scans import counting
 from tests.store.txn.rig import Rig, commit, prewrite
-from tests.store.txn.test_expiring import hear
 from tests.store.txn.test_garbage import raise_safe_point
 from tests.store.writes.test_full_disks import fill as fill_disks
 
@@ -118,7 +116,7 @@ def next_run(rig):
 
 
 def test_a_directory_collects_what_a_split_in_its_last_pass_has_left(monkeypatch):
-    rig = hear(Rig(harness.CONFIG.changed(sweep_interval_ms=10_000)), STORE_VERSION)
+    rig = Rig(harness.CONFIG.changed(sweep_interval_ms=10_000))
     next_run(rig)
     collect(rig)
     for _ in range(2):
@@ -182,7 +180,6 @@ def test_a_snapshot_that_release_0_4_finishes_is_backfilled(monkeypatch):
         rig.crash(4)
     rig.restart(4)
     assert rig.nodes[4].store.peers[1].storage.apply_state.is_indexed
-    hear(rig, STORE_VERSION)
     put(rig, [b"b"])
     rig.await_caught_up(1, to)
     rig.run_for(2_000)

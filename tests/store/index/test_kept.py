@@ -4,7 +4,6 @@ import msgspec
 import pytest
 
 from flaredb.model.commands import PUT, PUT_EXPIRING, Write
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.keys import CHANGES_PREFIX, INDEX_END, UNINDEXED_KEY, apply_state_key
 from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.model.region import Peer
@@ -17,7 +16,6 @@ from flaredb.wire.records import dump_record, load_record
 from tests.store.harness import CONFIG, Cluster, region
 from tests.store.ranges.test_merge import merge
 from tests.store.txn.rig import Rig, write
-from tests.store.txn.test_expiring import hear
 
 from .test_costs import HOUR_MS, collect, events, fill, next_period, put, started
 
@@ -26,7 +24,6 @@ class Movable(Rig):
     def __init__(self, sweep_interval_ms):
         Cluster.__init__(self, [region(1)], stores=4, config=CONFIG.changed(sweep_interval_ms=sweep_interval_ms))
         self.leader = self.await_leader(1)
-        hear(self, STORE_VERSION)
 
     def lead_from_a_snapshot(self):
         to = Peer(99, 4)
@@ -52,7 +49,7 @@ class Movable(Rig):
                 self.nodes[store].engine.sync()
                 self.crash(store)
                 self.restart(store)
-        self.leader = hear(self, STORE_VERSION).await_leader(1)
+        self.leader = self.await_leader(1)
 
 
 def index_rows(node):

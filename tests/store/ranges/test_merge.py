@@ -14,10 +14,10 @@ from flaredb.model.errors import EpochNotMatch, RegionNotFound, ServerIsBusy
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import ChangeKind, ChangePeers, MergeInto, PeerChange, TransferLeader
 from flaredb.model.region import MergeRole, Region
-from flaredb.model.watch import Changes, Watch
+from flaredb.model.watch import Watch
 from flaredb.raft import MessageType
-from flaredb.store.messages import AdminReceived, ClusterVersionHeard
-from flaredb.store.ranges.merging import MERGED, PATIENCE_MS, ROWS_LACKING, WATCHED
+from flaredb.store.messages import AdminReceived
+from flaredb.store.ranges.merging import MERGED, PATIENCE_MS, ROWS_LACKING
 from flaredb.store.replicas.bootstrap import load_regions
 from flaredb.txn.commands import Mutation, Op, Prewrite
 from flaredb.wire.admin import RebuildReplica
@@ -256,18 +256,7 @@ def test_rows_of_the_source_expire_in_the_target() -> None:
     assert cluster.get(whole, b"l") == b"2"
 
 
-def test_a_watched_region_is_not_merged_beside_old_stores_and_one_that_merges_is_not_watched() -> None:
-    cluster = two_regions()
-    for node in cluster.live():
-        node.inbox.append(ClusterVersionHeard("6.5.0"))
-    begin = Watch(b"", b"m", None, wait_ms=100)
-    assert isinstance(cluster.call(cluster.await_leader(1), LEFT, begin), Changes)
-    for _ in range(5):
-        leader = cluster.order(1, MergeInto(now(cluster, 2)))
-        cluster.run_for(100)
-    assert now(cluster, 2).merge is None
-    assert any(("reason", WATCHED) in note.fields for note in leader.notes)
-
+def test_a_region_that_merges_is_not_watched() -> None:
     cluster = two_regions()
     leader = closed(cluster)
     target = leader.store.peers[RegionId(2)].region

@@ -5,11 +5,10 @@ from __future__ import annotations
 import pytest
 
 from flaredb.model.commands import Request, TxnDelete, TxnRead
-from flaredb.model.errors import InvalidSplitKeys, KeyNotInRegion
+from flaredb.model.errors import KeyNotInRegion
 from flaredb.model.keys import encode_memcomparable, split_point
 from flaredb.server.settings.settings import BootstrapSettings
 from flaredb.store.checks import check_keys
-from flaredb.store.messages import ClusterVersionHeard
 from flaredb.txn.commands import MAX_TS, KvScan
 from flaredb.txn.rows import rollback_key, value_key, version_key
 from tests.store.harness import Cluster, region
@@ -19,20 +18,9 @@ from tests.store.txn.rig import Rig
 TENANT = encode_memcomparable(b"tenant")
 
 
-def hear(cluster, version):
-    for node in cluster.nodes.values():
-        cluster.step_node(node, [ClusterVersionHeard(version)])
-
-
-def test_raw_keys_behind_an_encoded_one_split_once_no_store_is_old():
+def test_raw_keys_behind_an_encoded_one_split():
     cluster = Cluster([WHOLE], config=SMALL)
-    hear(cluster, "6.5.0")
-    fill(cluster, [TENANT + b"%06d" % number for number in range(40)])
-    cluster.run_for(300)
-    assert isinstance(cluster.split(WHOLE, TENANT + b"000020"), InvalidSplitKeys)
-    assert cluster.regions_of(1) == [WHOLE]
-    hear(cluster, "6.5.1")
-    fill(cluster, [TENANT + b"%06d" % number for number in range(40, 50)])
+    fill(cluster, [TENANT + b"%06d" % number for number in range(50)])
     cluster.run_until(lambda: all(len(cluster.regions_of(store)) >= 4 for store in (1, 2, 3)))
 
 

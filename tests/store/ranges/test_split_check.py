@@ -7,7 +7,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flaredb.model.commands import DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation, Write
-from flaredb.model.features import Features
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import SplitOrder, SplitPolicy
 from flaredb.store.messages import AskSplit
@@ -36,7 +35,7 @@ def cuts_of(rows: Rows) -> list[bytes]:
     sample = ByteSample()
     for cf, key, value in rows:
         sample.put(DATA_CFS.index(cf), key, len(key) + len(value), None)
-    return list(SplitChecks(SMALL, Features()).cuts(sample, halve=False))
+    return list(SplitChecks(SMALL).cuts(sample, halve=False))
 
 
 @pytest.mark.parametrize(

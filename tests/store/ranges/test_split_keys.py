@@ -142,11 +142,10 @@ def test_a_bound_is_valid_between_raw_and_transactional_rows():
     raw = [bytes(rng.choices(b"\0\0\4a\xf8\xff", k=rng.randrange(20))) for _ in range(2_000)]
     encoded = set(map(encode_memcomparable, raw))
     for left, right in pairwise(sorted({*raw, *encoded, *(key + end for key in encoded for end in (b"\1a", b"ab"))})):
-        for behind_encoded in (False, True):
-            if left < split_point(right, behind_encoded):
-                bound = bound_between(left, right)
-                assert left < bound == split_point(bound, behind_encoded) <= right
-                assert right not in encoded or encode_memcomparable(decode_memcomparable(bound)) == bound
+        if left < split_point(right):
+            bound = bound_between(left, right)
+            assert left < bound == split_point(bound) <= right
+            assert right not in encoded or encode_memcomparable(decode_memcomparable(bound)) == bound
 
 
 @pytest.mark.thorough

@@ -4,12 +4,11 @@ import pytest
 
 from flaredb.model.commands import Get, TxnRead
 from flaredb.model.errors import EpochNotMatch, NotLeader
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.raft import MessageType
 from flaredb.store.hibernation.hibernated import Hibernated
-from flaredb.store.messages import ClusterVersionHeard, RaftReceived, SafePointRaised, TimestampGranted
+from flaredb.store.messages import RaftReceived, SafePointRaised, TimestampGranted
 from flaredb.store.reads import follower_reads
 from flaredb.txn.answers import Abort, Locked
 from flaredb.txn.commands import (
@@ -37,14 +36,9 @@ class Followers(Rig):
     def __init__(self, config=CONFIG):
         super().__init__(config)
         self.follower, self.third = (node for node in self.live() if node is not self.leader)
-        self.tell_version(STORE_VERSION)
         assert not self.do(prewrite(self.take_ts(), KEY, try_one_pc=True)).errors
         assert self.follow(KvGet(KEY, self.take_ts())) == b"v"
         self.sent.clear()
-
-    def tell_version(self, version):
-        for node in self.live():
-            node.inbox.append(ClusterVersionHeard(version))
 
     def ask_follower(self, read):
         return self.send(self.follower, self.region, TxnRead(read), replica_read=True)
@@ -311,12 +305,6 @@ def test_a_raw_read_joins_the_round(rig):
     rig.call(rig.leader, rig.region, put(b"raw", b"1"))
     tokens = rig.send(rig.follower, rig.region, Get(0, b"raw"), replica_read=True), rig.ask_follower(newest())
     assert [rig.answered(token, rig.follower) for token in tokens] == [b"1", b"v"]
-
-
-def test_beside_a_store_of_0_9_it_names_the_leader(rig):
-    rig.tell_version("6.5.3")
-    assert type(rig.follow(newest())) is NotLeader
-    assert not rig.requests
 
 
 def test_a_read_wakes_the_region_which_then_hibernates_again():

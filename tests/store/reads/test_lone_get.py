@@ -10,9 +10,8 @@ import pytest
 
 from flaredb.engine.base import BadBlock
 from flaredb.model.commands import Split, TxnRead
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.orders import RegionOrder, TransferLeader
-from flaredb.store.messages import ClusterVersionHeard, OrderReceived, RequestsReceived, ShutdownStarted
+from flaredb.store.messages import OrderReceived, RequestsReceived, ShutdownStarted
 from flaredb.store.reads.lone_get import NEEDS_STEP
 from flaredb.store.txn import single_gets
 from flaredb.txn.commands import MAX_TS, BatchRollback, Isolation, KvGet
@@ -33,8 +32,6 @@ class Twin(Rig):
     def __init__(self, seed, takes_shortcut):
         super().__init__(seed=seed)
         self.rng, self.takes_shortcut, self.taken, self.locks = Random(seed), takes_shortcut, Counter(), []
-        for node in self.live():
-            node.inbox.append(ClusterVersionHeard(STORE_VERSION))
 
     def send_for(self, key, command):
         region = self.holder(encode_key(key))
@@ -123,7 +120,6 @@ def test_twins_answer_and_remember_the_same(seed, monkeypatch):
 @pytest.fixture
 def rig():
     made = Rig()
-    made.leader.store.features.learn(STORE_VERSION)
     made.put(KEY)
     assert at_once(made) == b"v"
     return made

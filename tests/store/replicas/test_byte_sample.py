@@ -10,7 +10,6 @@ from anycrc import Model
 from xxhash import xxh3_64_digest, xxh3_64_intdigest
 
 from flaredb.engine.memory import MemoryEngine
-from flaredb.model.features import Features
 from flaredb.model.keys import decode_memcomparable, encode_memcomparable
 from flaredb.store.ranges.split_check import SplitChecks
 from flaredb.store.replicas.byte_sample import ENOUGH_ROWS, FINE_STEP, ByteSample, SampleLimits
@@ -115,6 +114,6 @@ def test_cuts_fall_between_tenants_even_if_some_are_not_sampled(halve):
     keys = [encode_memcomparable(b"%b%d" % (each, at)) for each in tenants for at in range(rng.choice((1, 400)))]
     sample = sampled(dict.fromkeys(keys, 500), ByteSample(FINE_STEP))
     config = CONFIG.changed(region_split_size_bytes=len(keys) * 500 // 3)
-    bounds = list(map(decode_memcomparable, SplitChecks(config, Features()).cuts(sample, halve)))
+    bounds = list(map(decode_memcomparable, SplitChecks(config).cuts(sample, halve)))
     assert bounds
     assert not [bound for bound in bounds for each in tenants if bound.startswith(each) and bound != each]

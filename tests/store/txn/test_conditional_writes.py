@@ -5,7 +5,6 @@ from copy import deepcopy
 import pytest
 
 from flaredb.model.commands import TxnRead
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.modify import Action
 from flaredb.store.reads.engine_view import EngineView
 from flaredb.txn.answers import Abort, ConflictReason, PrewriteAnswer
@@ -17,7 +16,6 @@ from tests.store.txn.rig import KEY, OTHER, Rig, commit, lock, prewrite, write
 @pytest.fixture
 def rig():
     made = Rig()
-    made.leader.store.features.learn(STORE_VERSION)
     made.put(b"first")
     return made
 

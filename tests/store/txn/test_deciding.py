@@ -6,7 +6,6 @@ import pytest
 
 from flaredb.model.commands import TxnDelete, TxnRead
 from flaredb.model.errors import EpochNotMatch, KeyNotInRegion, NotLeader, ServerIsBusy, StaleCommand, StoreNotMatch
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import encode_memcomparable
 from flaredb.store.txn.deciding import KEYS_PER_STEP
@@ -318,7 +317,6 @@ def test_a_small_batch_of_gets_sees_what_a_large_one_sees(state: str) -> None:
     if state in ("deleted", "expired"):
         mutation = Mutation(Op.DELETE, KEY) if state == "deleted" else Mutation(Op.PUT, KEY, b"w", expires_ms=1)
         start_ts = rig.take_ts()
-        rig.leader.store.features.learn(STORE_VERSION)
         assert rig.do(write(Prewrite([mutation], KEY, start_ts, TTL_MS, try_one_pc=True))).one_pc_commit_ts
     if state == "locked":
         rig.do(prewrite(rig.take_ts(), KEY))

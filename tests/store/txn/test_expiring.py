@@ -1,4 +1,4 @@
-"""A store lets values expire once all stores can, and asks PD what has expired for reads that have no timestamp."""
+"""A store lets values expire, and asks PD what has expired for reads that have no timestamp."""
 
 from __future__ import annotations
 
@@ -6,19 +6,13 @@ import pytest
 
 from flaredb.model.commands import TxnRead
 from flaredb.model.errors import ServerIsBusy
-from flaredb.store.messages import ClusterVersionHeard
-from flaredb.txn.answers import Abort, GetAnswer, PairsAnswer
-from flaredb.txn.commands import CANNOT_EXPIRE, MAX_TS, KvBatchGet, KvGet, KvScan
+from flaredb.model.releases import STORE_VERSION
+from flaredb.txn.answers import GetAnswer, PairsAnswer
+from flaredb.txn.commands import MAX_TS, KvBatchGet, KvGet, KvScan
 from tests.store.harness import CONFIG
 
 from .rig import KEY, Rig, prewrite
 from .test_garbage import raise_safe_point
-
-
-def hear(rig: Rig, version: str = "6.5.1") -> Rig:
-    for node in rig.live():
-        node.inbox.append(ClusterVersionHeard(version))
-    return rig
 
 
 def put(rig: Rig, ttl_ms: int):
@@ -27,21 +21,13 @@ def put(rig: Rig, ttl_ms: int):
     return rig.do(command)
 
 
-def test_nothing_is_written_before_all_stores_know_expiry():
-    rig, question = Rig(), KvGet(KEY, MAX_TS, asks_version=True)
-    assert isinstance(rig.do(TxnRead(question)), ServerIsBusy)
-    hear(rig, "6.5.0")
-    assert rig.do(TxnRead(question)) == GetAnswer(cluster_version="6.5.0")
-    assert put(rig, 1_000).errors == [Abort(CANNOT_EXPIRE)]
-    assert not rig.rows(rig.leader.id, "txn-latest")
-    hear(rig)
-    assert rig.do(TxnRead(question)) == GetAnswer(cluster_version="6.5.1")
-    assert not put(rig, 1_000).errors
+def test_a_store_tells_its_version_without_waiting_for_pd():
+    assert Rig().do(TxnRead(KvGet(KEY, MAX_TS, asks_version=True))) == GetAnswer(cluster_version=STORE_VERSION)
 
 
 @pytest.mark.parametrize("read", [KvGet(KEY, MAX_TS), KvBatchGet([KEY], MAX_TS), KvScan(b"", b"", 9, MAX_TS)])
 def test_a_value_expires_although_all_reads_are_of_the_newest_version(read):
-    rig = hear(Rig())
+    rig = Rig()
     end_ms = rig.now_ms + 1_000
     put(rig, 1_000)
     nothing = (None, PairsAnswer([]))
@@ -51,7 +37,7 @@ def test_a_value_expires_although_all_reads_are_of_the_newest_version(read):
 
 
 def test_only_values_near_their_end_need_pd():
-    rig = hear(Rig())
+    rig = Rig()
     put(rig, 3_600_000 + rig.leader.store.wall_ms)
     rig.grants_timestamps = False
     assert rig.read(ts=MAX_TS).value == b"v"
@@ -62,7 +48,7 @@ def test_only_values_near_their_end_need_pd():
 
 
 def test_what_has_expired_stays_so_under_a_new_leader():
-    rig = hear(Rig())
+    rig = Rig()
     end_ms = rig.now_ms + 300
     put(rig, 300)
     rig.run_until(lambda: rig.now_ms >= end_ms)
@@ -75,7 +61,7 @@ def test_what_has_expired_stays_so_under_a_new_leader():
 
 @pytest.mark.parametrize("ahead_ms", [0, 3_600_000])
 def test_an_idle_store_takes_a_timestamp_so_that_pd_collects_what_has_expired(ahead_ms):
-    rig = hear(Rig(CONFIG.changed(sweep_interval_ms=100)))
+    rig = Rig(CONFIG.changed(sweep_interval_ms=100))
     rig.take_ts = lambda true=rig.take_ts: true() + (ahead_ms << 18)
     end_ts = rig.now_ms + ahead_ms + 500 << 18
     put(rig, ahead_ms + 500)

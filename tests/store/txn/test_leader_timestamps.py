@@ -5,7 +5,6 @@ from dataclasses import replace
 
 import pytest
 
-from flaredb.model.features import STORE_VERSION
 from flaredb.store.messages import AskTimestamp, RequestsReceived, TimestampGranted
 from flaredb.store.txn.pd_time import NEAR_MS, SLOW_RESPONSES_MAX, WRITE_WAIT_MS, TimestampRequests
 from flaredb.txn import versions
@@ -22,7 +21,6 @@ SENT_BACK = PrewriteAnswer([Abort(CANNOT_TAKE_TIMESTAMP)])
 @pytest.fixture
 def rig():
     made = LossyRig()
-    made.leader.store.features.learn(STORE_VERSION)
     made.put(b"first")
     return made
 

@@ -3,7 +3,6 @@
 import pytest
 
 from flaredb.model.commands import TxnRead
-from flaredb.model.features import STORE_VERSION, VERSIONS
 from flaredb.model.grants import Access, Grant
 from flaredb.server.rights.commands import check
 from flaredb.txn.answers import GetAnswer
@@ -32,7 +31,6 @@ def rig():
     rig = Rig()
     rig.put(KEY)
     rig.run_for(OFFER_MS + 50)
-    rig.leader.store.features.learn(STORE_VERSION)
     return rig
 
 
@@ -46,14 +44,12 @@ def test_one_client_at_a_time_is_offered_the_next_lease(rig):
     assert told(rig) == (0, True)
 
 
-@pytest.mark.parametrize("obstacle", ["full disk", "store of 0.4", "new value"])
+@pytest.mark.parametrize("obstacle", ["full disk", "new value"])
 def test_none_is_offered_beside_a(rig, obstacle, monkeypatch):
     if obstacle == "full disk":
         monkeypatch.setattr(type(rig.leader.store.space), "is_full", property(lambda _: True, lambda *_: None))
-    elif obstacle == "new value":
-        rig.put(KEY)
     else:
-        rig.leader.store.features.learn(VERSIONS[0, 4])
+        rig.put(KEY)
     assert told(rig) == (0, False)
 
 

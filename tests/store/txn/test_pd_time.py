@@ -11,7 +11,7 @@ from flaredb.txn.commands import MAX_TS, KvGet
 from tests.store.harness import CONFIG
 
 from .rig import KEY, OTHER, Rig, prewrite
-from .test_expiring import hear, put
+from .test_expiring import put
 from .test_single_gets import get
 
 AN_HOUR = 3_600_000 << 18
@@ -41,7 +41,7 @@ def newest_read_of_a_value_that_expires(rig):
 
 @pytest.mark.parametrize("begin", [put_behind_a_single_get, newest_read_of_a_value_that_expires])
 def test_a_lost_request_is_repeated_although_another_one_is_answered(begin):
-    rig = hear(LossyRig())
+    rig = LossyRig()
     if begin is put_behind_a_single_get:
         rig.put(KEY)
     else:

@@ -8,14 +8,13 @@ import pytest
 
 from flaredb.model.commands import PUT, TXN_LATEST, TxnDelete, TxnRead, Write
 from flaredb.model.errors import KeyNotInRegion
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.orders import ChangeKind
 from flaredb.model.region import Peer
 from flaredb.store.txn import deciding
 from flaredb.store.txn.latches import Latches, Pending
 from flaredb.store.txn.region_txns import RETURN_MS
 from flaredb.txn import rows
-from flaredb.txn.answers import Abort, Deadlock, Locked
+from flaredb.txn.answers import Deadlock, Locked
 from flaredb.txn.commands import (
     MAX_TS,
     CheckTxnStatus,
@@ -34,7 +33,6 @@ from tests.store.watches.test_commits import keys, read, wait
 from tests.store.watches.test_inheriting import restart_all
 
 from .rig import TTL_MS, Rig, commit, lock, prewrite, write
-from .test_expiring import hear
 from .test_garbage import raise_safe_point
 
 KEYS = [b"a", b"k1", b"k2", b"k3", b"z"]
@@ -50,7 +48,7 @@ def release(ts):
 
 
 def filled():
-    rig = hear(Rig(), STORE_VERSION)
+    rig = Rig()
     rig.put(*KEYS)
     return rig
 
@@ -217,13 +215,11 @@ def test_a_range_that_was_given_up_is_not_granted_later():
     assert not any(spans_of_replicas(rig))
 
 
-def test_it_is_refused_beyond_the_region_and_beside_older_stores():
+def test_it_is_refused_beyond_the_region():
     rig = filled()
     left, _ = rig.split(rig.region, encode_key(b"k2"))
     for end in (b"k3", b""):
         assert isinstance(rig.call(rig.await_leader(left.id), left, lock_range(rig.take_ts(), end=end)), KeyNotInRegion)
-    rig.leader.store.features.learn("6.5.1")
-    assert isinstance(rig.do(lock_range(rig.take_ts(), b"x", b"y")).errors[0], Abort)
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -3,7 +3,6 @@
 import pytest
 
 from flaredb.model.commands import TxnRead
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.orders import TransferLeader
 from flaredb.store.messages import SafePointRaised
 from flaredb.txn.answers import Abort
@@ -15,14 +14,13 @@ from tests.store.index.test_kept import Movable, index_rows
 from tests.store.ranges.test_merge import merge
 
 from .rig import KEY, OTHER, prewrite, write
-from .test_expiring import hear
 
 
 def restart(rig):
     for store in (1, 2, 3):
         rig.crash(store)
         rig.restart(store)
-    rig.leader = hear(rig, STORE_VERSION).await_leader(1)
+    rig.leader = rig.await_leader(1)
 
 
 def hand_over(rig):

@@ -6,7 +6,6 @@ import pytest
 from msgspec import msgpack, structs
 
 from flaredb.model.errors import InvalidRequest
-from flaredb.model.features import STORE_VERSION
 from flaredb.store.writes.full_disks import Need, need_of
 from flaredb.txn.answers import PrewriteAnswer
 from flaredb.txn.clauses import TAKEN_BYTES_MAX, Clauses, Take, ValueCondition
@@ -22,7 +21,6 @@ TAKE = Take(b"q/", b"q0", b"q/entry/", b"q/entry0", len(b"q/entry/"), b"q/row/",
 @pytest.fixture
 def rig():
     made = Rig()
-    made.leader.store.features.learn(STORE_VERSION)
     made.put(*(stem + name for stem in (b"q/entry/", b"q/row/") for name in (b"a", b"b", b"c")))
     return made
 

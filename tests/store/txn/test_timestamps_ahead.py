@@ -7,9 +7,8 @@ import pytest
 
 from flaredb.model.commands import TxnRead
 from flaredb.model.errors import ServerIsBusy
-from flaredb.model.features import VERSIONS
 from flaredb.model.signed_timestamps import sign
-from flaredb.store.messages import ClusterVersionHeard, TimestampGranted
+from flaredb.store.messages import TimestampGranted
 from flaredb.txn import commands as c
 from flaredb.txn.answers import Action
 from flaredb.txn.commits import ReadCommits
@@ -61,7 +60,6 @@ COMMANDS = {
 def begin():
     rig = Rig()
     rig.signs = False
-    rig.leader.inbox.append(ClusterVersionHeard(VERSIONS[0, 4]))
     ts = rig.take_ts()
     assert not rig.do(prewrite(ts, KEY, min_commit_ts=ts + 1)).errors
     return rig, ts

@@ -5,7 +5,6 @@ from copy import deepcopy
 import pytest
 
 from flaredb.model.errors import AnswerTooLarge, ServerIsBusy
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.limits import KIB
 from flaredb.model.modify import Action
 from flaredb.server.fair_queue.work import answer_bytes
@@ -45,7 +44,6 @@ class Measured(Rig):
     def __init__(self):
         self.reads = []
         super().__init__(LIMITS)
-        self.leader.store.features.learn(STORE_VERSION)
         for key in KEYS:
             self.put(key, value=b"x" * SIZE)
 

@@ -8,14 +8,13 @@ from flaredb.model.orders import ChangeKind, TransferLeader
 from flaredb.model.region import Peer
 from flaredb.store.messages import SafePointRaised
 from flaredb.store.watches import feeds, gaps
-from flaredb.store.watches.commits import GAP, OLD_STORES, TOO_OLD
+from flaredb.store.watches.commits import GAP, TOO_OLD
 from flaredb.txn import feed, rows
 from flaredb.txn.commits import AwaitCommits, ReadCommits, behind
 from flaredb.txn.rows import encode_key
 from tests.store.harness import Cluster, region
 from tests.store.ranges.test_merge import merge
 from tests.store.txn.rig import KEY, OTHER, Rig, commit, prewrite
-from tests.store.txn.test_expiring import hear
 from tests.store.watches.test_inheriting import restart_all
 
 
@@ -48,7 +47,7 @@ def delete_range(cluster, where, start, end):
 
 def test_nothing_is_kept_for_data_that_nobody_watches(monkeypatch):
     monkeypatch.setattr(feeds, "UNUSED_MS", 300)
-    rig = hear(Rig())
+    rig = Rig()
     ts = rig.put(KEY)
     assert not any(node.store.followed.regions for node in rig.live())
     assert keys(read(rig, rig.region, ts - 1)) == [KEY]
@@ -56,7 +55,7 @@ def test_nothing_is_kept_for_data_that_nobody_watches(monkeypatch):
 
 
 def test_a_wait_ends_with_a_commit_in_its_range_or_with_the_leadership():
-    rig = hear(Rig())
+    rig = Rig()
     ts = rig.take_ts()
     token = wait(rig, read(rig, rig.region, ts, KEY, b"l"), KEY, b"l")
     rig.put(OTHER)
@@ -71,7 +70,7 @@ def test_a_wait_ends_with_a_commit_in_its_range_or_with_the_leadership():
 
 
 def test_a_lock_holds_later_commits_back_until_it_is_decided():
-    rig = hear(Rig())
+    rig = Rig()
     ts, start_ts = rig.take_ts(), rig.take_ts()
     rig.do(prewrite(start_ts, OTHER))
     commit_ts = rig.take_ts()
@@ -87,7 +86,7 @@ def test_a_lock_holds_later_commits_back_until_it_is_decided():
 def test_a_feed_is_filled_once_in_slices_beside_writes(monkeypatch):
     monkeypatch.setattr(feed, "PAGE_ROWS", 2)
     monkeypatch.setattr(feeds, "SLICE_ROWS", 2)
-    rig = hear(Rig())
+    rig = Rig()
     rig.put(*(b"old%02d" % n for n in range(40)))
     ts = rig.take_ts()
     rig.put(b"old39")
@@ -100,10 +99,9 @@ def test_a_feed_is_filled_once_in_slices_beside_writes(monkeypatch):
 
 
 def test_refusals():
-    rig = hear(Rig(), "6.5.0")
+    rig = Rig()
     ts = rig.take_ts()
-    assert read(rig, rig.region, ts).error.text == OLD_STORES
-    hear(rig).leader.inbox.append(SafePointRaised(ts + 1))
+    rig.leader.inbox.append(SafePointRaised(ts + 1))
     lost = read(rig, rig.region, ts)
     assert (lost.lost, lost.reached) == (TOO_OLD, behind(ts + 1))
     left, _ = rig.split(rig.region, encode_key(b"m"))
@@ -112,7 +110,7 @@ def test_refusals():
 
 @pytest.mark.parametrize("how", ["range delete", "restore"])
 def test_a_change_without_versions_is_told_to_a_running_watch_of_its_range_only(how):
-    rig = hear(Rig())
+    rig = Rig()
     ts = rig.put(KEY)
     token = wait(rig, read(rig, rig.region, ts))
     if how == "restore":
@@ -128,7 +126,7 @@ def test_a_change_without_versions_is_told_to_a_running_watch_of_its_range_only(
 
 def test_a_gap_is_known_after_a_split_a_merge_a_restart_and_a_move():
     one = region(1, stores=(1, 2, 3))
-    cluster = hear(Cluster([one], stores=4))
+    cluster = Cluster([one], stores=4)
     before = cluster.take_ts()
     delete_range(cluster, one, b"a", b"f")
     cluster.run_for(200)
@@ -144,7 +142,7 @@ def test_a_gap_is_known_after_a_split_a_merge_a_restart_and_a_move():
     merge(cluster, left.id, 1)
     cluster.run_for(200)
     restart_all(cluster)
-    whole = hear(cluster).await_leader(1).store.peers[1].region
+    whole = cluster.await_leader(1).store.peers[1].region
     assert is_told(whole)
     to = Peer(99, 4)
     cluster.change(1, (ChangeKind.ADD_LEARNER_NODE, to))
@@ -157,7 +155,7 @@ def test_a_gap_is_known_after_a_split_a_merge_a_restart_and_a_move():
 
 def test_many_gaps_are_joined_and_none_is_forgotten(monkeypatch):
     monkeypatch.setattr(gaps, "GAPS_MAX", 2)
-    rig = hear(Rig())
+    rig = Rig()
     ts = rig.take_ts()
     for key in (b"a1", b"a3", b"x"):
         delete_range(rig, rig.region, key, key + b"0")

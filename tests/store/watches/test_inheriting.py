@@ -11,7 +11,6 @@ from flaredb.store.watches.changes import NO_OLD_VALUES, TOO_OLD
 from flaredb.store.watches.spans import Spans, covering
 from tests.store.harness import CONFIG, Cluster, region
 from tests.store.ranges.test_merge import LEFT, RIGHT, merge, merged_everywhere, two_regions
-from tests.store.txn.test_expiring import hear
 from tests.store.watches.test_watch import ask, begin, seen, watch
 
 SMALL = CONFIG.changed(watch_history_size_bytes=1_000)
@@ -31,7 +30,7 @@ def restart_all(cluster):
 
 @pytest.mark.parametrize(("source", "target"), [(1, 2), (2, 1)])
 def test_watches_of_both_regions_go_on_behind_a_merge(source, target):
-    cluster = hear(two_regions())
+    cluster = two_regions()
     left, right = begin(cluster, LEFT), begin(cluster, RIGHT, with_old=False)
     cluster.put(LEFT, b"a", b"5")
     cluster.put(RIGHT, b"z", b"5")
@@ -48,7 +47,7 @@ def test_watches_of_both_regions_go_on_behind_a_merge(source, target):
 
 @pytest.mark.parametrize(("source", "target"), [(1, 2), (2, 1)])
 def test_a_merge_does_not_make_up_a_history_for_the_region_that_had_none(source, target):
-    cluster = hear(two_regions())
+    cluster = two_regions()
     left = begin(cluster, LEFT)
     cluster.put(RIGHT, b"z", b"unrecorded")
     merge(cluster, source, target)
@@ -59,7 +58,7 @@ def test_a_merge_does_not_make_up_a_history_for_the_region_that_had_none(source,
 
 def test_a_watch_from_before_a_split_and_a_merge_gets_each_change_once_page_by_page():
     one = region(1)
-    cluster = hear(Cluster([one]))
+    cluster = Cluster([one])
     after = begin(cluster, one)
     cluster.call(cluster.await_leader(1), one, Write([(PUT, 0, b"a", b"0"), (PUT, 0, b"z", b"0")], 4))
     left, right = cluster.split(one, b"m")

@@ -32,7 +32,6 @@ NOT_MESSAGES = {
     **because(
         "what a receiver makes of a message that has a route",
         "model.commands.LongWrite ReadIndex Request TxnDelete",
-        "model.features.Release",
         "wire.pd_orders.UnknownOrder",
         "wire.requests.Immediate",
         "wire.txn_requests.TxnContext",

@@ -23,7 +23,7 @@ from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.pd_convert import heartbeat_to_pb, route_from_pb, stats_from_pb
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.pd_orders import order_from_pb, order_to_pb
-from flaredb.wire.process_metadata import USED_KEYS, holder_metadata
+from flaredb.wire.process_metadata import holder_metadata
 from flaredb.wire.services import PD_METHODS
 from tests.patience import HANG_S
 from tests.server.kv_rig import open_channel
@@ -177,7 +177,6 @@ CALLS = Routes(
     | because("PD's service finds it out", "PutStore.moved_out is_copy", "TakeTimestamps.asked_us")
     | because("it is true for every call from outside", "GetGcState.is_poll")
     | because("it follows from the call's deadline", "SplitRegions.wait_ms", "SplitAndScatterRegions.wait_ms"),
-    given={"StoreProcess.used": [frozenset([feature]) for feature in USED_KEYS.values()]},
     fit={m.PutStore: _with_process, m.ReportStore: _with_process},
 )
 
