@@ -1,11 +1,11 @@
-"""The releases that this one runs together with (ADR 41)."""
+"""The releases that run together with this one, and the words with which an older one is refused (ADR 41)."""
 
 from __future__ import annotations
 
 import re
 
 OLDEST_RELEASE = "0.11"
-"""PD refuses the stores of earlier releases."""
+"""The release before this one. Processes of earlier ones are refused."""
 
 STORE_VERSION = "6.5.4"
 """The version with which stores register, and which they tell clients: that of the TiKV whose protocol they speak.
@@ -14,13 +14,26 @@ Clients of 0.11 choose their requests by it, so it must not fall.
 """
 
 UPGRADE_ADVICE = (
-    f"this release runs together only with FlareDB {OLDEST_RELEASE} or later. Upgrade to {OLDEST_RELEASE} first, or "
-    "stop all servers and programs, and then start them with this release"
+    f"upgrade it to {OLDEST_RELEASE} first, or stop all servers and programs, and start them with the new release "
+    "(docs/upgrades.md)"
 )
+"""Old servers search a refusal for the words that say that they were removed, or that their directory is a copy, and
+then mark that directory. So a refusal for age must never have those words."""
 
 
-def is_too_old(version: str) -> bool:
-    """True for the version of a store before 0.10. TiKV tells none, and 0.10 has the same as 0.11."""
+def refusal_of(who: str, release: str = "") -> str:
+    """The text with which a process is refused for its age. ``release`` is its own, if that is known."""
+    which = f"FlareDB {release}" if release else f"a release before FlareDB {OLDEST_RELEASE}"
+    return f"{who} runs {which}, which is too old: {UPGRADE_ADVICE}"
+
+
+def is_too_old(release: str) -> bool:
+    """True for the number of a release that is refused."""
+    return version_numbers(release) < version_numbers(OLDEST_RELEASE)
+
+
+def is_old_store(version: str) -> bool:
+    """True for a version below STORE_VERSION. A store of 0.11 tells that of the cluster's oldest store; TiKV none."""
     return bool(version) and version_numbers(version) < version_numbers(STORE_VERSION)
 
 

@@ -48,6 +48,7 @@ from flaredb.rpc.outage import Outage
 from flaredb.rpc.pd_channels import PdChannels
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
 from flaredb.rpc.pd_leader import AdvisedEndpoints, MovingEndpoints, PdLeader
+from flaredb.rpc.pd_release import check_release
 from flaredb.rpc.pd_search import Membership
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.convert import region_to_pb, store_from_pb, store_to_pb
@@ -266,6 +267,8 @@ class PdClient:
         self._cluster_id = cluster_id
         if not response.leader.client_urls:
             raise PdUnavailable(f"PD {address} knows no leader")
+        if address != self.tracker.known:
+            await check_release(address, response, self.channel(address), self.timeout_s)
         addresses = tuple(address_of_url(url) for member in response.members for url in member.client_urls)
         return Membership(tuple(map(address_of_url, response.leader.client_urls)), addresses)
 
@@ -305,12 +308,9 @@ class PdClient:
         response = await self._call("ScanRegions", start_key=start_key, end_key=end_key, limit=limit)
         return _routes(response)
 
-    async def store_heartbeat(self, stats: StoreStats) -> str:
-        """Report a store's statistics. Returns the cluster's version.
-
-        Errors: PdRefused for a store that PD does not know; PdStoreTombstone.
-        """
-        return str((await self._call("StoreHeartbeat", stats=stats_to_pb(stats))).cluster_version)
+    async def store_heartbeat(self, stats: StoreStats) -> None:
+        """Report a store's statistics. Errors: PdRefused for a store that PD does not know; PdStoreTombstone."""
+        await self._call("StoreHeartbeat", stats=stats_to_pb(stats))
 
     async def ask_batch_split(self, region: Region, count: int, bounds: Sequence[int] = ()) -> list[SplitIds]:
         """Allocate ids for ``count`` new regions that ``region`` will be split into."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
+from flaredb import __version__
 from flaredb.model.cluster import NO_PROCESS, StoreMeta, StoreProcess
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.signed_timestamps import KEY_BYTES
@@ -174,7 +175,7 @@ class PdService:
         if kind_of(stream) and not named.client_urls:
             text = f'PD\'s leader "{leader.name}" has no {kind_of(stream)}-client-urls; set them on every member'
             raise CallFailed(Status.UNAVAILABLE, text)
-        return pdpb_pb2.GetMembersResponse(members=members, leader=named, etcd_leader=named)
+        return pdpb_pb2.GetMembersResponse(members=members, leader=named, etcd_leader=named, release=__version__)
 
     async def _get_cluster_info(self, _: Any, _stream: Stream) -> Any:
         return pdpb_pb2.GetClusterInfoResponse(serviceModes=[pdpb_pb2.PD_SVC_MODE])

@@ -52,3 +52,7 @@ class KnownProcesses:
         if hello.from_store in self._latest or len(self._latest) < STORES_MAX:
             self._latest[hello.from_store] = said
         return None
+
+    def forget(self, store_id: StoreId) -> None:
+        """Forget a process that was sent nothing, and so has acknowledged nothing."""
+        self._latest.pop(store_id, None)

@@ -44,8 +44,8 @@ class Pd(Protocol):
     async def put_store(self, store: StoreMeta) -> None:
         """Register the store."""
 
-    async def store_heartbeat(self, stats: StoreStats) -> str:
-        """Report the store's statistics. Returns the cluster's version."""
+    async def store_heartbeat(self, stats: StoreStats) -> None:
+        """Report the store's statistics."""
 
     async def scan_regions(self, start_key: bytes, end_key: bytes, limit: int) -> Sequence[RegionRoute]:
         """Up to ``limit`` regions of a range, in key order."""

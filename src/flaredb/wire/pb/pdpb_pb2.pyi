@@ -129,7 +129,7 @@ class GetMembersRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[RequestHeader, _Mapping]] = ...) -> None: ...
 
 class GetMembersResponse(_message.Message):
-    __slots__ = ("header", "members", "leader", "etcd_leader", "tso_allocator_leaders")
+    __slots__ = ("header", "members", "leader", "etcd_leader", "tso_allocator_leaders", "release")
     class TsoAllocatorLeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -142,12 +142,14 @@ class GetMembersResponse(_message.Message):
     LEADER_FIELD_NUMBER: _ClassVar[int]
     ETCD_LEADER_FIELD_NUMBER: _ClassVar[int]
     TSO_ALLOCATOR_LEADERS_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     members: _containers.RepeatedCompositeFieldContainer[Member]
     leader: Member
     etcd_leader: Member
     tso_allocator_leaders: _containers.MessageMap[str, Member]
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., leader: _Optional[_Union[Member, _Mapping]] = ..., etcd_leader: _Optional[_Union[Member, _Mapping]] = ..., tso_allocator_leaders: _Optional[_Mapping[str, Member]] = ...) -> None: ...
+    release: str
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., leader: _Optional[_Union[Member, _Mapping]] = ..., etcd_leader: _Optional[_Union[Member, _Mapping]] = ..., tso_allocator_leaders: _Optional[_Mapping[str, Member]] = ..., release: _Optional[str] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("name", "member_id", "peer_urls", "client_urls", "leader_priority", "deploy_path", "binary_version", "git_hash", "dc_location")
