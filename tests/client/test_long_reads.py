@@ -26,12 +26,12 @@ class Slow(Timed):
     """Each scan takes a second. After ``scans_left`` of them the store answers no more."""
 
     scans_left = 10_000
-    is_old = False
+    is_tikv = False
 
     def _outcome(self, core, step):
         command = getattr(step, "command", None)
         if isinstance(command, KvScan):
-            command.may_stop &= not self.is_old
+            command.may_stop &= not self.is_tikv
         is_scan = type(command).__name__ in ("KvScan", "CountKeys", "CheckReads", "Scan", "Checksum")
         self.answer_ms = 1_000 * is_scan
         self.scans_left -= is_scan
@@ -126,7 +126,7 @@ def test_a_store_that_falls_silent_ends_it(store, db, call):
 
 
 def test_stores_that_do_not_stop_early_serve_scans(store, db):
-    store.is_old = True
+    store.is_tikv = True
     assert list(db.scan(keys_only=True)) == ENDS
 
 

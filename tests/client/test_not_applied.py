@@ -13,8 +13,8 @@ from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.runtime.driver import Driver
-from flaredb.model.features import STORE_VERSION
 from flaredb.model.outcomes import Cause, NotSent, Refusal, Rejected, ResponseLost
+from flaredb.model.releases import STORE_VERSION
 from flaredb.txn.answers import Locked, LockInfo, PairsAnswer
 from flaredb.txn.commands import Commit, KvBatchGet, KvGet, Op, Prewrite
 from flaredb.txn.decide import decide
@@ -87,7 +87,7 @@ def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
     for case in product([Prewrite, Commit], *[[False, True]] * 4, ["", STORE_VERSION]):
         lost, splits, one_phase, is_async, is_pessimistic, version = case
         world = Mishap(lost, splits, trouble, one_phase_commit=one_phase, async_commit=is_async)
-        world.txns.features.learn(version)
+        world.txns.features.note_prewrite(version)
         txn = TxnOperations(world.txns, is_pessimistic, None)
         for key in (b"a", b"z"):
             assert world.run(txn.put(key, b"v")) is None
@@ -103,7 +103,7 @@ def test_a_commit_tells_the_truth_after_a_lost_response(trouble):
 @pytest.mark.parametrize("version", ["", STORE_VERSION])
 def test_a_single_put_tells_the_truth_after_a_lost_response(trouble, version):
     world = Mishap(Prewrite, False, trouble)
-    world.txns.features.learn(version)
+    world.txns.features.note_prewrite(version)
     error = world.run(single_calls.put(world.txns, b"a", b"v", None))
     assert world.committed_at
     assert error is None if trouble in ("none", "no PD") else error.undetermined

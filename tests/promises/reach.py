@@ -4,13 +4,13 @@ from functools import cache
 
 import pytest
 
+from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.commit import store_checks
 from flaredb.client.core.txn.commit.forms import Candidate, Form
-from flaredb.client.core.txn.reads import cached_reads, read_leases
+from flaredb.client.core.txn.reads import cached_reads, read_leases, single_reads
 from flaredb.client.core.txn.shared.local_latches import LocalLatches
 from flaredb.client.core.txn.shared.outcomes import Outcomes
 from flaredb.client.core.txn.state.read_cache import ReadCache
-from flaredb.model.features import Feature, Features
 from flaredb.store.txn import deciding
 
 
@@ -27,7 +27,8 @@ DECISIONS = [
     ("local_latches", LocalLatches, "join", lambda place, *_: place.blocked_at),
     ("local_latches", LocalLatches, "changed_since", lambda key, *_: key is not None),
     ("write_lock_waits", deciding, "command_waits", is_called),
-    ("single_gets", Features, "has", lambda _, _features, feature: feature is Feature.SINGLE_GETS),
+    ("single_gets", single_calls, "_get_newest", is_called),
+    ("single_gets", single_reads, "_may_try", is_called),
     ("outcome_cache", Outcomes, "of", lambda ts, *_: ts is not None),
     ("read_cache", ReadCache, "get", is_true),
     ("read_cache", ReadCache, "page_at", is_true),

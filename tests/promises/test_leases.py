@@ -95,7 +95,7 @@ def test_reads_take_no_lease_where_it_would_only_delay_changes(bounds, pause_s):
     Rig(bounds=bounds).run(test)
 
 
-@pytest.mark.parametrize(("wish", "gets"), [(ASKS_LEASE, 1), (0, 9)], ids=["read-only", "store of 0.6"])
+@pytest.mark.parametrize(("wish", "gets"), [(ASKS_LEASE, 1), (0, 9)], ids=["read-only", "TiKV"])
 def test_a_client_that_is_offered_no_lease_uses_those_that_it_is_told(wish, gets):
     async def test(rig):
         db = await rig.open()

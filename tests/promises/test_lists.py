@@ -50,8 +50,8 @@ async def split(rig, key):
         await asyncio.sleep(0.1)
 
 
-def become_older(db):
-    """Stores before 0.9 see a scan with a limit of 0."""
+def become_tikv(db):
+    """TiKV sees a scan with a limit of 0."""
     encode = db.link._encode
 
     def without_listing(step):
@@ -116,10 +116,10 @@ def test_a_pessimistic_page_finds_its_range_to_lock_in_the_list():
 
 
 @each_query
-def test_older_stores_are_asked_for_a_list_only_now_and_then(query):
+def test_tikv_is_asked_for_a_list_only_now_and_then(query):
     async def test(rig):
         db, posts, model = await filled(rig)
-        become_older(db)
+        become_tikv(db)
         for pause_s, lists in ((0, 1), (0, 0), (11, 1)):
             await asyncio.sleep(pause_s)
             assert (await posts.index("author").page(**query, limit=5)).records == expected(model, **query)[:5]
@@ -209,7 +209,7 @@ def test_lists_equal_a_model(seed):
     async def test(rig):
         rng, (db, posts, model) = Random(seed), await filled(rig)
         if seed % 3 == 2:
-            become_older(db)
+            become_tikv(db)
         for kind in [*rng.sample(KINDS, 5), *rng.sample([*KINDS, *["split"] * 4], 9)]:
             async with db.snapshot() as earlier:
                 before = dict(model)

@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 from flaredb.errors import UniqueError
-from flaredb.txn import requests
-from flaredb.txn.commands import ConditionalWrite, KvBatchGet, Op
+from flaredb.txn.commands import ConditionalWrite, KvBatchGet
 from tests.promises.kinds import HOUR, Page, loading_pages, many_pages, pages_of
 from tests.promises.rig import Rig, outcome
 
@@ -67,21 +66,5 @@ def test_only_one_of_two_loads_gets_a_unique_value():
         loads = [it.put_many([Page(n - 1, "/same"), *many_pages(n)]) for it, n in zip(tables, (500, 700), strict=True)]
         assert set(map(type, await asyncio.gather(*map(outcome, loads)))) == {type(None), UniqueError}
         assert await tables[0].count(start=499) == 131
-
-    Rig().run(test)
-
-
-@pytest.mark.thorough
-def test_an_older_store_is_sent_inserts_only_now_and_then(monkeypatch):
-    async def test(rig):
-        table = await loading_pages(db := await rig.open())
-        with monkeypatch.context() as older:
-            older.setattr(requests, "_CONDITIONAL", (Op.PUT, Op.DELETE, Op.LOCK))
-            await table.put_many(many_pages(500))
-            await asyncio.sleep(1)
-            assert await sent_by(db, table.put_many(many_pages(1000))) == [KvBatchGet, KvBatchGet, ConditionalWrite]
-        await asyncio.sleep(61)
-        assert await sent_by(db, table.put_many(many_pages(2000))) == [ConditionalWrite]
-        assert await table.count(start=500) == 390
 
     Rig().run(test)

@@ -13,7 +13,7 @@ from flaredb.client.core.txn.commit import store_checks
 from flaredb.client.core.txn.state import read_cache
 from flaredb.errors import ConflictError, IndexNotReadyError
 from flaredb.sim.workloads.admin import Admin
-from flaredb.txn.commands import CheckReads, KvScan
+from flaredb.txn.commands import CheckReads
 from flaredb.txn.rows import encode_key
 from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, hit, pages, pages_of
 from tests.promises.rig import Rig, outcome
@@ -265,21 +265,9 @@ def test_a_finished_scan_keeps_no_overwritten_value():
     Rig().run(test)
 
 
-def older_stores(db, _patch):
-    """They skip the fields that they do not know."""
-    encode = db.link._encode
-
-    def without_checks(step):
-        if isinstance(asked := step.command, CheckReads):
-            step.command = KvScan(asked.start_key, asked.end_key, 0, asked.version)
-        return encode(step)
-
-    db.link._encode = without_checks
-
-
 OBSTACLES = {
     "none": lambda _db, _patch: None,
-    "older stores": older_stores,
+    "the client checks, as on TiKV": lambda _db, patch: patch.setattr(store_checks, "can_check", lambda _core: False),
     "small requests": lambda _db, patch: patch.setattr(store_checks, "CHECK_ROWS_MAX", 20),
     "undecided ranges": lambda _db, patch: patch.setattr("flaredb.txn.checking.SLICES_MAX", 0),
 }

@@ -12,7 +12,6 @@ import pytest
 from flaredb import aio
 from flaredb.client.core.txn.reads.replica_reads import SPARE_MS, ReplicaReads
 from flaredb.client.txn.cores import txn_core
-from flaredb.model.features import Features
 from flaredb.pd.cluster.schedule_messages import AddOperator, TransferPeerOp
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.sim.machines.eager_choice import EagerChoice
@@ -111,7 +110,6 @@ FAULTS = {
     "hangs": lambda rig, node: node.pause(3 * SECOND),
     "lags": lambda rig, node: node.disk.hang(3 * SECOND),
     "is cut off from the leader": lambda rig, node: rig.cluster.network.cut(replicas(rig)[0].name, node.name),
-    "has gone back to 0.9": lambda rig, node: setattr(node.store.parts, "features", Features("6.5.3")),
 }
 
 
@@ -126,7 +124,6 @@ def test_a_follower_that_fails_costs_one_short_wait_and_is_used_again_later(faul
         assert sum(slow) < SHORT_WAIT_S
         assert await readers(rig, lambda: db.get(KEY), 20) == {leader, sound}
         rig.cluster.network.heal_all()
-        sick.store.parts.features = sick.store.features
         await asyncio.sleep(4)
         assert await readers(rig, lambda: db.get(KEY)) == {leader, sick, sound}
 

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from flaredb.client.core.txn.shared.server_features import ServerFeatures
 from flaredb.errors import ConflictError
 from flaredb.model.limits import KIB, MIB
 from flaredb.recipes.aio.lease import Lease
@@ -98,7 +99,7 @@ def test_a_dead_clients_locks_end_as_soon_after_a_large_commit(kind, monkeypatch
             patch.setattr("flaredb.client.core.txn.commit.protocol.LOCK_TTL_MS", 20_000)  # the rig shortens it
             db = await rig.open(timeout=50)
             if kind == "a new client's put":
-                db.link.core.features.learn("")
+                db.link.core.features = ServerFeatures()
             db.link.prewrite_delay_s = 50
             async with rig.locked([b"z"]):
                 task = asyncio.create_task(write())

@@ -82,7 +82,7 @@ def test_jobs_come_back_from_behind_many_taken_ones(rig, has_hints):
     assert [int(job.data) for job in jobs] == list(range(400))
     jobs[399].retry()
     jobs[40].retry()
-    if not has_hints:  # as if a client of 0.2 had given them back
+    if not has_hints:  # as 0.2 stored jobs that were given back
         rig.db.delete_range(prefix=b"q/wake/")
     assert {queue.claim(0 if has_hints else 60).data for _ in range(2)} == {b"399", b"40"}
 

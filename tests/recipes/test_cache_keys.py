@@ -252,11 +252,11 @@ def rank(user):
     return 0
 
 
-@pytest.mark.parametrize(("function", "args", "result"), [(rank, (7,), 5), (level, (7, "main"), 0)])
-def test_a_result_of_0_6_is_returned_only_if_every_forget_reaches_it(rig, cache, function, args, result):
+@pytest.mark.parametrize(("function", "args"), [(rank, (7,)), (level, (7, "main"))])
+def test_a_result_that_0_6_has_stored_is_a_miss(rig, cache, function, args):
     digest = sha256(msgspec.msgpack.encode((args, {}))).hexdigest()
     rig.db.put(f"cache/{__name__}.{function.__name__}/{digest}".encode(), msgspec.msgpack.encode(5))
-    assert cache(function)(7) == result
+    assert [cache(function)(7) for _ in range(2)] == [0, 0]
     cache(function).forget(7)
     assert cache(function)(7) == 0
 

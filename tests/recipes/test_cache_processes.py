@@ -1,4 +1,4 @@
-"""A cache on real processes: beside a worker of release 0.7, and without PD."""
+"""A cache on real processes: beside a worker of the last release, and without PD."""
 
 import os
 import subprocess
@@ -11,7 +11,7 @@ import pytest
 import flaredb
 from flaredb.recipes import Cache
 from flaredb.testing import Cluster
-from tests.integration.test_upgrade import RELEASES, environment_of
+from tests.releases.commits import LAST, environment_of
 
 pytestmark = pytest.mark.thorough
 
@@ -65,9 +65,9 @@ def worker(folder, arguments, environment):
 
 
 @pytest.mark.parametrize("opener", ["open", pytest.param("connect", marks=pytest.mark.nightly)])
-def test_forget_works_in_both_directions_beside_release_0_7(cluster, tmp_path, opener):
+def test_forget_works_in_both_directions_beside_the_last_release(cluster, tmp_path, opener):
     (tmp_path / "roles.py").write_text(WORKER)
-    former, where = environment_of(RELEASES["0.7.0"], tmp_path), [opener, cluster.url]
+    former, where = environment_of(LAST, tmp_path), [opener, cluster.url]
     with (
         worker(tmp_path, ["-c", "import roles", *where, "1"], former) as old,
         worker(tmp_path, ["-c", "import roles", *where, "2"], {}) as new,

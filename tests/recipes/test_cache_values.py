@@ -79,7 +79,7 @@ def stored_result(db):
 def test_a_result_keeps_its_offsets_also_for_a_program_that_reads_it_with_the_codec(db, kind, value):
     compute = cached(db, kind, value)
     assert repr(compute()) == repr(compute()) == repr(value)
-    assert repr(codecs.msgpack(kind).decode_value(stored_result(db)[1][2])) == repr(value)  # as 0.9 and 0.10 do
+    assert repr(codecs.msgpack(kind).decode_value(stored_result(db)[1][2])) == repr(value)
 
 
 def test_an_entry_with_a_timestamp_is_still_read(db):
@@ -151,7 +151,7 @@ def test_one_moment_in_other_zones_is_another_argument(db, wrap):
     values = list(map(wrap, (IN_UTC, LOCAL, IN_BERLIN)))
     assert (list(map(shown, values * 2)), len(calls)) == (list(map(repr, values * 2)), 3)
     shown.forget(values[2])
-    assert (shown(values[1]), len(calls)) == (repr(values[1]), 4)  # the markers are those of earlier releases
+    assert (shown(values[1]), len(calls)) == (repr(values[1]), 4)  # they share their markers
 
 
 async def test_the_asyncio_cache():

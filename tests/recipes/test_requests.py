@@ -227,7 +227,7 @@ def test_a_free_lock_or_slot_takes_one_commit_and_its_release_one(db, make):
 
 
 @pytest.mark.parametrize("step", ["takes the lease", "draws a token after its lease has expired"])
-def test_a_lock_notices_what_a_client_of_an_earlier_release_does_before_its_commit(db, step):
+def test_a_lock_notices_what_another_client_does_before_its_commit(db, step):
     def interfere(_write):
         with open_other(db) as other:
             assert Lease(other, b"l", 3_000).take() if step == "takes the lease" else other.increment(b"l/token")

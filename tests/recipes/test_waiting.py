@@ -103,7 +103,7 @@ async def test_a_waiter_does_not_poll(db):
 @ALL
 @in_loop
 async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
-    await db.put(b"l", b"0" * 32 + b"of version 0.2", ttl=1)
+    await db.put(b"l", b"0" * 32 + b"a dead holder", ttl=1)
     await LineWait(db, b"l", [b"l"], 1)._stand()
     served = []
     await asyncio.gather(*await line_up(db, [serve(Lock(db, b"l", ttl=LONG_S), name, served) for name in "ab"]))
@@ -193,7 +193,7 @@ async def test_the_other_recipes(db):
         Lock(MemoryDatabase(), b"l")
 
 
-def test_a_lock_that_an_old_client_has_left_empty_on_tikv_is_free():
+def test_a_lock_that_was_left_empty_on_tikv_is_free():
     async def run():
         db = LikeTikv()
         await db.put(b"l", b"")

@@ -1,4 +1,4 @@
-"""The guide's worker runs as it is written, also beside a worker of 0.5."""
+"""The guide's worker runs as it is written, also beside a worker of the last release."""
 
 import os
 import signal
@@ -13,8 +13,8 @@ from flaredb.local.waiting import wait_until
 from flaredb.recipes import Queue
 from flaredb.testing import Cluster
 from tests.docs.blocks import blocks_of
-from tests.integration.test_upgrade import RELEASES, environment_of
 from tests.patience import HANG_S
+from tests.releases.commits import LAST, environment_of
 from tests.tidy.sources import ROOT
 
 pytestmark = pytest.mark.process
@@ -65,7 +65,7 @@ def test_a_worker_of_the_last_release_does_exactly_the_jobs_that_are_not_cancell
         queue.claim(HANG_S).retry(reason="no response")
         job = queue.claim(HANG_S)
         db.run_transaction(lambda txn: job.retry(reason="no response", txn=txn))
-        with worker(cluster, signal.SIGINT, **environment_of(RELEASES["0.5.0"], tmp_path)):
+        with worker(cluster, signal.SIGINT, **environment_of(LAST, tmp_path)):
             cancelled = queue.cancel(ids[-1])
             assert wait_until(lambda: db.get(b"balance/ada"), HANG_S)
             cancelled += sum(map(queue.cancel, ids[2::2]))

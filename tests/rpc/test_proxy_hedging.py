@@ -80,18 +80,15 @@ async def test_clients_of_a_slow_pd_leave_the_search_for_its_leader_to_their_pro
     assert rig.searches == 0
 
 
-@pytest.mark.parametrize("is_old", [False, True])
 @in_virtual_time
-async def test_clients_leave_a_long_search_to_a_proxy_that_says_that_it_is_in_touch_with_pd(rig, monkeypatch, is_old):
-    if is_old:  # clients of 0.7 would take a keepalive for a bad response
-        monkeypatch.setattr(timestamp_proxy, "TAKES_KEEPALIVES", ("flaredb-other", "1"))
+async def test_clients_leave_a_long_search_to_a_proxy_that_says_that_it_is_in_touch_with_pd(rig):
     rig.pd_delay_s = lambda: 0.2
     clients = await rig.clients(8)
     rig.in_touch.add("a")
     rig.cut("client", "a")
     rig.loop.call_later(8, rig.cut_off.clear)
     assert max(await rig.work(clients, 1)) < 8.5
-    assert bool(rig.searches) == is_old
+    assert not rig.searches
 
 
 @in_virtual_time

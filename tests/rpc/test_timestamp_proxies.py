@@ -49,11 +49,11 @@ class Cluster:
         await pd.connect()
         return pd
 
-    async def add_store(self, number, is_old=False):
+    async def add_store(self, number, refuses=False):
         pd = await self.pd_client()
         proxy = TimestampProxy(pd, Counters())
         self.stack.callback(proxy.timestamps.close)
-        server = Http2Server({} if is_old else proxy.routes())
+        server = Http2Server({} if refuses else proxy.routes())
         port = server.start("127.0.0.1", 0, "addr")
         self.stack.push_async_callback(server.stop, 0)
         relay = await self.stack.enter_async_context(SilentRelay(f"127.0.0.1:{port}"))
@@ -121,11 +121,11 @@ async def test_the_requests_at_pd_follow_the_stores_and_not_the_calls(cluster):
     await asyncio.gather(*(unevenly(*each) for each in enumerate(clients * 2)))
 
 
-@pytest.mark.parametrize(("count", "takes_proxy", "is_old"), [(8, True, False), (32, False, False), (32, True, True)])
-async def test_few_clients_other_clients_and_those_of_older_stores_ask_pd(cluster, count, takes_proxy, is_old):
-    await cluster.add_store(11, is_old), await cluster.add_store(12, is_old)
+@pytest.mark.parametrize(("count", "takes_proxy", "refuses"), [(8, True, False), (32, False, False), (32, True, True)])
+async def test_few_clients_other_clients_and_those_that_a_proxy_refuses_ask_pd(cluster, count, takes_proxy, refuses):
+    await cluster.add_store(11, refuses), await cluster.add_store(12, refuses)
     assert await cluster.rounds(await cluster.clients(count, takes_proxy), 640 // count) == 640
-    assert sum(relay.connections for relay in cluster.relays) == (count if is_old else 0)
+    assert sum(relay.connections for relay in cluster.relays) == (count if refuses else 0)
 
 
 @pytest.mark.parametrize("fault", ["stops", "freezes", "loses PD"])

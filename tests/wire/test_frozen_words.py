@@ -12,7 +12,7 @@ from flaredb.txn.commands import PASSED_BY_GC
 from flaredb.wire.http2 import Status
 
 
-def test_the_words_that_0_6_looks_for():
+def test_the_words_that_the_last_release_looks_for():
     assert errors.OTHER_CLUSTER == "this store belongs to cluster"
     assert errors.IS_PD == "if this is the address of PD"
     assert errors.BEHIND_SAFE_POINT == "GC safe point"
@@ -28,14 +28,8 @@ def test_a_denied_key_is_told_from_a_denied_connection_in_any_words():
 
 
 @pytest.mark.parametrize(
-    ("status", "words", "kind"),
-    [
-        (Status.ABORTED, "no", RefusedForNow),
-        (Status.FAILED_PRECONDITION, "no", CommandRefused),
-        (Status.FAILED_PRECONDITION, "the disks of stores 1, 2 are full", RefusedForNow),
-        (Status.FAILED_PRECONDITION, "it has a leader, or had one a moment ago", RefusedForNow),
-    ],
+    ("status", "kind"), [(Status.ABORTED, RefusedForNow), (Status.FAILED_PRECONDITION, CommandRefused)]
 )
-def test_a_temporary_refusal_has_a_status_or_the_words_of_0_6(monkeypatch, status, words, kind):
+def test_a_temporary_refusal_has_a_status_of_its_own(monkeypatch, status, kind):
     monkeypatch.setattr("flaredb.rpc.admin.open_channel", lambda *_: None)
-    assert type(StoreAdmin("store")._explain(RpcError(status, words))) is kind
+    assert type(StoreAdmin("store")._explain(RpcError(status, "no"))) is kind

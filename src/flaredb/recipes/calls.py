@@ -56,7 +56,7 @@ def vacate(db: Db, key: bytes, owner: bytes) -> None:
     try:
         db.compare_and_swap(key, owner, None)
     except NotSupportedError:
-        db.compare_and_swap(key, owner, FREE, ttl=1)  # it expires for the clients of 0.2
+        db.compare_and_swap(key, owner, FREE, ttl=1)  # TiKV cannot delete by a swap
 
 
 def seconds_until(due_s: float | None, at_most: float) -> float:

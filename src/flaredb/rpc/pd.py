@@ -351,10 +351,9 @@ class PdClient:
         return self.read_timestamp((await self._call("GetMinTS")).timestamp)
 
     async def store_timestamp(self) -> tuple[int, int, bytes, int]:
-        """A new timestamp, the GC safe point, and from 0.5 on the signing key and the number of spare timestamps."""
+        """A new timestamp, the GC safe point, the signing key and the number of spare timestamps."""
         response = await self._call("GetMinTS")
-        safe_point = response.gc_safe_point if response.signing_key else await self.gc_safe_point()
-        return self.read_timestamp(response.timestamp), safe_point, response.signing_key, response.spare
+        return self.read_timestamp(response.timestamp), response.gc_safe_point, response.signing_key, response.spare
 
     def read_timestamp(self, message: pdpb.Timestamp) -> int:
         """The timestamp in a response of PD. Takes note of its ``offset``, ``is_restored`` and ``forked_ts``."""
@@ -455,7 +454,7 @@ def _fresh_store(store: StoreMeta) -> Any:
 
 
 def _routes(response: pdpb.ScanRegionsResponse) -> list[RegionRoute]:
-    """The regions of a scan, in key order. Older PDs send them as parallel lists."""
+    """The regions of a scan, in key order. Older versions of TiKV's PD send them as parallel lists."""
     if response.regions:
         return [route_from_pb(found) for found in response.regions]
     pairs = zip_longest(response.region_metas, response.leaders[: len(response.region_metas)])

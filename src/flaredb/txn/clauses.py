@@ -20,7 +20,7 @@ clients wait while it is decided, and while it is applied (``python -m bench nei
 
 CHECKED_ROWS_MAX = 256
 RANGES_MAX = 32
-"""Of the conditions of one write. Stores of 0.5 refuse more than 8 ranges, and the general commit follows."""
+"""Of the conditions of one write."""
 
 CHECK_ROWS_MAX = 16_384
 RANGE_ROWS = 16
@@ -79,7 +79,7 @@ class ValueCondition(Struct, array_like=True, forbid_unknown_fields=True):
         return mark == self.mark and self.expires_ms in (None, expires_ms)
 
     def shortened(self) -> ValueCondition:
-        """The same with a digest, if that is shorter. Not for a conditional write: stores of 0.5 would see a change."""
+        """The same with a digest, if that is shorter."""
         if type(self.mark) is bytes and len(self.mark) > blake2b.MAX_DIGEST_SIZE:
             return ValueCondition(self.key, (blake2b(self.mark).digest(),), self.expires_ms)
         return self

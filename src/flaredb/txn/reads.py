@@ -235,7 +235,7 @@ def _lasts(latest: bytes, ts: int) -> bool:
 def _with_lease(command: KvGet, view: View, encoded: bytes, latest: bytes) -> bytes | GetAnswer | None:
     """A lease is placed only on an unlocked key, and keeps new locks out. So no commit of the key is under way."""
     met = value, commit_ts, _ = _look_up(command, view, command.key, encoded, latest, False)
-    primary = command.key + PRIMARY_SUFFIX  # a leader of 0.6 has latched no other key of its lease's range
+    primary = command.key + PRIMARY_SUFFIX  # only a lease that was taken for this very key counts
     locks = spans_in(view).protecting.covering(encoded)
     ts = max((lock.start_ts for lock in locks if is_lease(lock) and lock.primary == primary), default=0)
     ts = ts if command.version <= last_ts_of(ts) else 0

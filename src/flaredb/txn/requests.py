@@ -9,7 +9,6 @@ from flaredb.txn.clauses import CHECKED_ROWS_MAX, RANGES_MAX
 from flaredb.txn.commands import (
     MAX_TS,
     PASSED_BY_GC,
-    UNKNOWN_OPERATION,
     ConditionalWrite,
     Mutation,
     Op,
@@ -28,7 +27,7 @@ def check_prewrite(command: Prewrite, safe_point: int) -> Abort | None:
     """What is wrong with a prewrite."""
     mutations = command.mutations
     if command.for_update_ts:
-        # An old client sends the actions of all regions with each region's keys. TiKV ignores those without a key.
+        # TiKV's old clients send the actions of all regions with each region's keys. TiKV ignores those without a key.
         if len(command.pessimistic_actions) < len(mutations):
             return Abort(f"pessimistic_actions has {len(command.pessimistic_actions)} items for {len(mutations)} keys")
         if any(mutation.op == Op.CHECK_NOT_EXISTS for mutation in mutations):
@@ -66,7 +65,7 @@ def check_conditional_write(command: ConditionalWrite, safe_point: int) -> Abort
         if is_plain and mutation.op in _CONDITIONAL:
             continue
         if mutation.op not in _CONDITIONAL or clauses.ttls_ms.get(at, 0) < 0:
-            return Abort(f"{UNKNOWN_OPERATION} or ttl for key {readable_key(mutation.key)}")
+            return Abort(f"a conditional write cannot have this operation or ttl for key {readable_key(mutation.key)}")
         if (change := clauses.changes.get(at)) is not None:
             if mutation.op == Op.INSERT:
                 return Abort(f"key {readable_key(mutation.key)} cannot be both inserted and changed")

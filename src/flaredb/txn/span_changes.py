@@ -60,7 +60,7 @@ class Collect(msgspec.Struct, array_like=True, tag=5):
 
 
 class Fragment(msgspec.Struct, array_like=True, tag=6):
-    """Turn the list that 0.4 keeps into fragments. It is the first operation of its entry; 0.4 cannot apply it."""
+    """Turn the list that 0.4 stored into fragments. It is the first operation of its entry."""
 
 
 Change = Place | Prolong | Release | Finish | Collect | Fragment

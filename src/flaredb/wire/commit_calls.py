@@ -4,9 +4,6 @@ request     ["read", ts, after, with_old, size_bytes_max, pushed, with_ranges] o
             in ``ranges``
 response    [changes, reached, next_ts, stamp, is_held, locks, lost, deleted]     as txn/commits.py documents Commits
 lock        [key, primary, start_ts, ttl, txn_size]
-
-Stores before 0.5 ignore ``with_ranges``. Clients before 0.5 refuse a response with ``deleted``, so an empty one is left
-out.
 """
 
 from __future__ import annotations
@@ -37,7 +34,7 @@ class _Read(msgspec.Struct, array_like=True, tag="read"):
     with_old: bool
     size_bytes_max: _Count
     pushed: dict[_Count, _Count]
-    with_ranges: bool = False
+    with_ranges: bool
 
 
 class _Await(msgspec.Struct, array_like=True, tag="await"):
@@ -54,6 +51,7 @@ class _Response(msgspec.Struct, array_like=True):
     locks: list[tuple[bytes, bytes, int, int, int]]
     lost: str
     deleted: list[DeletedRange] = []
+    """A store of 0.11 leaves out an empty list."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -82,7 +80,7 @@ def encode_commits(found: Commits) -> bytes:
     """RawCoprocessorResponse."""
     locks = [(lock.key, lock.primary, lock.start_ts, lock.ttl, lock.txn_size) for lock in found.locks]
     fields = found.changes, found.reached, found.next_ts, found.stamp, found.is_held, locks, found.lost
-    data = _encode((*fields, found.deleted) if found.deleted else fields)
+    data = _encode((*fields, found.deleted))
     return pb.RawCoprocessorResponse(data=data).SerializeToString()
 
 

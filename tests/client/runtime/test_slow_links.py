@@ -62,7 +62,7 @@ async def test_a_value_crosses_once_and_a_small_call_passes_it(rig, direction):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("rig", ["no chunks"], indirect=True)
-async def test_calls_behind_the_response_of_an_older_store_are_sent_once(rig):
+async def test_calls_behind_a_response_without_chunks_are_sent_once(rig):
     large = await under_way(rig, rig.db.get(b"large"))
     assert await asyncio.gather(large, rig.db.get(b"k"), rig.db.put(b"l", b"")) == [VALUE, b"0", None]
     assert len(rig.stores[0].requests) == 4

@@ -39,7 +39,6 @@ INDEXES = {1: EMAIL | {"money": "credit"}, 2: EMAIL | {"money": "balance"}, 3: E
 
 
 def accounts(db, version, indexes=None):
-    """Release 0.4 can run version 1."""
     upgrades = {number: UPGRADES[number] for number in range(2, version + 1)}
     versions = {"version": version, "upgrades": upgrades} if upgrades else {}
     indexes = INDEXES[version] if indexes is None else indexes

@@ -1,4 +1,4 @@
-"""Programs of three versions and older releases use one table: each call is right, or is refused and does nothing."""
+"""Programs of three versions use one table: each call is right, or is refused and does nothing."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from tests.cli.test_table import load
 from tests.client.tables.accounts import EMAIL, INDEXES, KINDS, UPGRADES, account, accounts, euros_of
 from tests.client.tables.test_changes import Killed, kill
 from tests.client.test_guide import blocks
-from tests.integration.test_upgrade import RELEASES, environment_of
 from tests.local.directories import running
 from tests.patience import HANG_S
+from tests.releases.commits import LAST, environment_of
 from tests.tidy.sources import ROOT
 
 VERSIONS = st.sampled_from(list(KINDS))
@@ -311,16 +311,16 @@ with flaredb.open(sys.argv[1], timeout=300) as db:
 
 
 @contextmanager
-def beside(release, tmp_path):
+def beside_the_last_release(tmp_path):
     """Yields a database, and a function that evaluates an expression in a program of that release."""
-    source, shop = environment_of(RELEASES[release], tmp_path)["PYTHONPATH"], tmp_path / "shop"
+    source, shop = environment_of(LAST, tmp_path)["PYTHONPATH"], tmp_path / "shop"
     with flaredb.open(shop, timeout=HANG_S) as db, running("-c", FORMER, shop, source, ROOT) as former:
 
         def ask(code):
             print(code, file=former.stdin, flush=True)
             return former.stdout.readline().strip()
 
-        assert ask("flaredb.__version__") == release
+        assert ask("flaredb.__version__") == LAST
         yield db, ask
         former.stdin.close()
         assert former.wait(HANG_S) == 0
@@ -328,36 +328,8 @@ def beside(release, tmp_path):
 
 @pytest.mark.process
 @pytest.mark.thorough
-def test_a_program_of_release_0_4_works_until_a_newer_version_writes(tmp_path):
-    with beside("0.4.0", tmp_path) as (db, ask):
-        first, second = accounts(db, 1), accounts(db, 2)
-        first.put(account(1, 1, "a@x", 10))
-        assert ask("table.put(account(1, 2, 'b@x', table.get(1).credit + 10))") == "None"
-        assert ask("table.insert(account(1, 3, 'a@x', 0))") == "UniqueError"
-        assert ask("table.drop_index('money'), table.build_indexes()") == "(True, None)"
-        first.update(1, paid)
-        assert ask("[euros_of(each) for each in table.index('money').scan()]") == "[11, 20]"
-        assert [found.balance for found in second.scan()] == [1100, 2000]
-
-        second.delete(9)
-        assert ask("table.count()") == "TableError"
-        second.roll_back(1)
-        assert ask("table.build_indexes(), table.index('money').count(20)") == "(None, 1)"
-
-        assert ask("table.within(txn := db.transaction(isolation='snapshot')).put(account(1, 3, 'c@x', 1))") == "None"
-        second.update(1, paid)
-        assert ask("txn.commit()") == "ConflictError"
-        assert [ask(f"table.{call}") for call in ("put(account(1, 3, 'c@x', 1))", "page()")] == ["TableError"] * 2
-        assert [ask(f"euros_of(table.get({number}))") for number in (1, 2)] == ["CodecError", "20"]
-        second.build_indexes()
-        assert [found.balance for found in second.index("money").scan()] == [1200, 2000]
-        assert second.check()
-
-
-@pytest.mark.process
-@pytest.mark.thorough
-def test_programs_of_release_0_5_share_a_table_with_a_contract(tmp_path):
-    with beside("0.5.0", tmp_path) as (db, ask):
+def test_programs_of_the_last_release_share_a_table_with_a_contract(tmp_path):
+    with beside_the_last_release(tmp_path) as (db, ask):
         first, second = accounts(db, 1, EMAIL), accounts(db, 2, EMAIL)
         first.put(account(1, 1, "a@x", 10))
         assert ask("(second := accounts(db, 2, EMAIL)).build_indexes()") == "None"
@@ -375,8 +347,6 @@ def test_programs_of_release_0_5_share_a_table_with_a_contract(tmp_path):
         with pytest.raises(TableError, match=r"row \(2\) is saved with version 2"):
             first.roll_back(1)
 
-        assert ask("accounts(db, 2).build_indexes()") == "None"
-        assert b"upgrades" not in db[DEFINITION]
         second.update(1, paid)
         with pytest.raises(TableError, match="sets balance and removes credit"):
             other_branch(db).get(1)

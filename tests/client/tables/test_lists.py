@@ -53,10 +53,10 @@ class Post:
 class Regions(Recording):
     """Tells its clients of regions that begin at ``cuts``."""
 
-    cuts, is_old, followed = (), False, 0
+    cuts, is_tikv, followed = (), False, 0
 
     def _outcome(self, core, step):
-        if self.is_old and isinstance(getattr(step, "command", None), ListEntries):
+        if self.is_tikv and isinstance(getattr(step, "command", None), ListEntries):
             step = replace(step, command=KvBatchGet([], step.command.version))
         if not isinstance(step, AskTxnPd):
             if getattr(answer := super()._outcome(core, step), "listed", None):
@@ -161,7 +161,7 @@ def filled(rng, db, cuts=25):
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 5))])
 def test_queries_equal_sorted_lists(seed, monkeypatch):
     rng, store = random.Random(seed), Regions()
-    store.is_old = seed == 4
+    store.is_tikv = seed == 4
     monkeypatch.setattr(sync_matches, "FIRST_ENTRIES", [256, 2][seed % 2])
     monkeypatch.setattr(sync_matches, "ENTRIES_AT_ONCE", [1024, 3][seed % 2])
     monkeypatch.setattr(sync_matches, "REMEMBERED_MAX", [1000, 1000, 4][seed % 3])
@@ -225,9 +225,9 @@ def test_a_query_fetches_only_the_rows_that_it_returns(store, issues, name, quer
     assert store.rows_fetched() == 2 * len(found)
 
 
-@pytest.mark.parametrize(("regions", "is_old", "scans"), [(1, False, 1), (2, False, 2), (1, True, 5)])
-def test_prefixes_share_a_request_for_each_region_unless_the_store_is_old(store, issues, regions, is_old, scans):
-    store.is_old = is_old
+@pytest.mark.parametrize(("regions", "is_tikv", "scans"), [(1, False, 1), (2, False, 2), (1, True, 5)])
+def test_prefixes_share_a_request_for_each_region_unless_the_store_is_tikv(store, issues, regions, is_tikv, scans):
+    store.is_tikv = is_tikv
     with MemoryDatabase(store) as db:
         entries = db.scan(prefix=pack(("table", "issues", "index", "by_state")), keys_only=True)
         store.cuts = [next(key for key in entries if b"p3" in key)][: regions - 1]

@@ -22,9 +22,8 @@ from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
 from flaredb.tuples import pack
 from tests.client.tables.issues import declare, issue
-from tests.integration.test_upgrade import RELEASES, environment_of
-from tests.marks import nightly_after
 from tests.patience import HANG_S
+from tests.releases.commits import LAST, environment_of
 from tests.tidy.sources import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -32,10 +31,10 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 CUTS = ["hex:" + encode_memcomparable(pack(("table", "issues", part))).hex() for part in ("index", "row")]
 
 
-@pytest.mark.parametrize("release", nightly_after(2, [None, *reversed([*RELEASES][1:])]))
+@pytest.mark.parametrize("release", [None, LAST])
 def test_indexes_are_built_beside_writers_that_hold_leases(release, tmp_path, monkeypatch):
     monkeypatch.setattr(read_leases, "USES_PER_S_MIN", 0)
-    environment = os.environ | (environment_of(RELEASES[release], tmp_path) if release else {})
+    environment = os.environ | (environment_of(release, tmp_path) if release else {})
     numbers, is_over = count(), Event()
 
     def write(db, has_lease):

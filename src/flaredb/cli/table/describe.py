@@ -64,7 +64,7 @@ async def show(call: Call, name: str, view: bytes | None) -> None:
         f"table {name!r}: {count(rows, 'row')}, version {stored.version}",
         f"key {described(stored.key)}",
         *(f"field {field.name}: {_type_text(field)}" for field in fields),
-        *([] if stored.fields else ["the types of other fields are stored once a program of 0.5 or later writes"]),
+        *([] if stored.fields else ["the types of other fields are stored once a program writes to the table"]),
         *(f"index {index.name!r}: {index}{'' if index.ready else ', not complete yet'}" for index in stored.indexes),
         *(f"the upgrade to version {upgrade.version} {upgrade}" for upgrade in stored.upgrades),
         *_old_rows(stored.version, old),

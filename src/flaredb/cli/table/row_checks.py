@@ -20,10 +20,7 @@ from flaredb.client.tables.untyped import StoredTable, fields_of
 SAMPLE_ROWS = 100
 """So many stored rows tell whether the times of a field have a zone, or as many as it takes to find one."""
 
-_NO_DETAILS = (
-    "what the table's class requires, if it has one: that is unknown until a program of 0.6 or later calls "
-    "build_indexes()"
-)
+_NO_DETAILS = "what the table's class requires, if it has one: that is unknown until a program calls build_indexes()"
 
 
 class RowChecks:

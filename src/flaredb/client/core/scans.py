@@ -186,7 +186,7 @@ def advance(cursor: Cursor, asked: PageRequest, rows: list[Row], rest: bytes | N
 
 
 def resize(core: Core, cursor: Cursor, row_bytes: int, wanted: int = 0) -> None:
-    """Let the next page grow, as far as rows of this size fit into it: TiKV and older stores count only rows.
+    """Let the next page grow, as far as rows of this size fit into it: TiKV counts only rows.
 
     ``wanted``: the rows up to the scan's limit. If two pages would hold them, the next one has exactly these.
     """

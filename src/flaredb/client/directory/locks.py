@@ -1,7 +1,6 @@
 """The locks by which the programs that use a directory, and its servers, know of each other.
 
 All are flock(2) locks: the kernel releases them however a process ends, and a copy of the directory has none.
-FlareDB 0.3 uses the same files in the same way.
 """
 
 from __future__ import annotations

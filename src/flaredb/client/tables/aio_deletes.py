@@ -90,8 +90,8 @@ class RangeDeletes(Query[R]):
             return None if data is None else layout.parse(data).id
 
         async def batch(txn: Transaction, keys: list[bytes]) -> tuple[int, list[bytes]]:
-            # Release 0.4 removes the id when it changes an index. Rows may also be left without a definition.
-            if first_id is not None and await table_id(txn) not in (0, first_id):
+            # Rows may be left without a definition.
+            if first_id is not None and await table_id(txn) != first_id:
                 raise TableError(f"table {layout.name!r} was dropped during the delete")
             return await self._delete_some(txn, keys, query.parts[0])
 

@@ -26,7 +26,7 @@ from flaredb.tuples import pack, pack_part
 from flaredb.values.formats import TIMES
 
 FORMAT = 2
-"""A table has format 1, which release 0.4 knows, until a second version of its class is declared."""
+"""A table has format 1 until a second version of its class is declared."""
 
 VERSION = "flaredb_version"
 """The column of files for the version of a row. Only tables whose version is above 1 have it."""
@@ -206,8 +206,8 @@ class Definition(Struct, frozen=True, omit_defaults=True):
     """Of the classes of this version that have written the table."""
 
     detailed: bool = False
-    """``fields`` have ``detail``, ``zone``, ``computed`` and ``validated``. Releases before 0.6 drop those, this flag
-    and ``upgrades`` whenever they write the definition."""
+    """``fields`` have ``detail``, ``zone``, ``computed`` and ``validated``. A definition that a release before 0.6
+    wrote last lacks those, this flag and ``upgrades``."""
 
     upgrades: tuple[StoredUpgrade, ...] = ()
 
@@ -343,7 +343,7 @@ def defaults_of(indexes: Iterable[StoredIndex]) -> Row:
 
 
 def encode_row(version: int, row: Row) -> bytes:
-    """The stored value of a row. From version 2 on it is an array, which release 0.4 refuses to read."""
+    """The stored value of a row. From version 2 on it is an array."""
     return msgspec.json.encode(row if version == 1 else (version, row))
 
 

@@ -56,7 +56,7 @@ async def vacate(db: Db, key: bytes, owner: bytes) -> None:
     try:
         await db.compare_and_swap(key, owner, None)
     except NotSupportedError:
-        await db.compare_and_swap(key, owner, FREE, ttl=1)  # it expires for the clients of 0.2
+        await db.compare_and_swap(key, owner, FREE, ttl=1)  # TiKV cannot delete by a swap
 
 
 def seconds_until(due_s: float | None, at_most: float) -> float:

@@ -1,7 +1,7 @@
 """A queue's jobs on raw data.
 
-Its keys, which clients of 0.2 share: job/ID data, claim/ID the worker that has it (expires), tries/ID, dead/ID data,
-next the last id. They alone say what is true.
+Its keys: job/ID data, claim/ID the worker that has it (expires), tries/ID, dead/ID data, next the last id.
+They alone say what is true.
 
 A worker takes the first free job of the first page. If all of those are claimed, hints spare it reading all claims:
 seen, the id up to which workers have looked; wake/TIME/ID, when a claim behind the first page ends; sweep, how far a

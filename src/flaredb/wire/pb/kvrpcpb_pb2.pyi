@@ -790,14 +790,13 @@ class GetRequest(_message.Message):
     def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., key: _Optional[bytes] = ..., version: _Optional[int] = ..., need_commit_ts: bool = ..., asks_expiry: bool = ..., contention: _Optional[bytes] = ..., lease: _Optional[int] = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class GetResponse(_message.Message):
-    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "can_expire", "cluster_version", "lease_ts", "offers_lease")
+    __slots__ = ("region_error", "error", "value", "not_found", "commit_ts", "expires_ms", "cluster_version", "lease_ts", "offers_lease")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     NOT_FOUND_FIELD_NUMBER: _ClassVar[int]
     COMMIT_TS_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
-    CAN_EXPIRE_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_VERSION_FIELD_NUMBER: _ClassVar[int]
     LEASE_TS_FIELD_NUMBER: _ClassVar[int]
     OFFERS_LEASE_FIELD_NUMBER: _ClassVar[int]
@@ -807,14 +806,13 @@ class GetResponse(_message.Message):
     not_found: bool
     commit_ts: int
     expires_ms: int
-    can_expire: bool
     cluster_version: str
     lease_ts: int
     offers_lease: bool
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., can_expire: bool = ..., cluster_version: _Optional[str] = ..., lease_ts: _Optional[int] = ..., offers_lease: bool = ...) -> None: ...
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., value: _Optional[bytes] = ..., not_found: bool = ..., commit_ts: _Optional[int] = ..., expires_ms: _Optional[int] = ..., cluster_version: _Optional[str] = ..., lease_ts: _Optional[int] = ..., offers_lease: bool = ...) -> None: ...
 
 class ScanRequest(_message.Message):
-    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "page_bytes", "extra_key", "checks", "parts", "listing", "packs", "signed_ts")
+    __slots__ = ("context", "start_key", "limit", "version", "key_only", "reverse", "end_key", "sample_step", "tally", "left_out", "may_stop", "page_bytes", "extra_key", "checks", "listing", "packs", "signed_ts")
     CONTEXT_FIELD_NUMBER: _ClassVar[int]
     START_KEY_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
@@ -829,7 +827,6 @@ class ScanRequest(_message.Message):
     PAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     EXTRA_KEY_FIELD_NUMBER: _ClassVar[int]
     CHECKS_FIELD_NUMBER: _ClassVar[int]
-    PARTS_FIELD_NUMBER: _ClassVar[int]
     LISTING_FIELD_NUMBER: _ClassVar[int]
     PACKS_FIELD_NUMBER: _ClassVar[int]
     SIGNED_TS_FIELD_NUMBER: _ClassVar[int]
@@ -847,14 +844,13 @@ class ScanRequest(_message.Message):
     page_bytes: int
     extra_key: bytes
     checks: bytes
-    parts: _containers.RepeatedScalarFieldContainer[bytes]
     listing: bytes
     packs: bool
     signed_ts: bytes
-    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., page_bytes: _Optional[int] = ..., extra_key: _Optional[bytes] = ..., checks: _Optional[bytes] = ..., parts: _Optional[_Iterable[bytes]] = ..., listing: _Optional[bytes] = ..., packs: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, context: _Optional[_Union[Context, _Mapping]] = ..., start_key: _Optional[bytes] = ..., limit: _Optional[int] = ..., version: _Optional[int] = ..., key_only: bool = ..., reverse: bool = ..., end_key: _Optional[bytes] = ..., sample_step: _Optional[int] = ..., tally: _Optional[int] = ..., left_out: _Optional[_Iterable[bytes]] = ..., may_stop: bool = ..., page_bytes: _Optional[int] = ..., extra_key: _Optional[bytes] = ..., checks: _Optional[bytes] = ..., listing: _Optional[bytes] = ..., packs: bool = ..., signed_ts: _Optional[bytes] = ...) -> None: ...
 
 class ScanResponse(_message.Message):
-    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest", "extra_value", "verdicts", "part_rows", "is_remembered", "listed", "packed")
+    __slots__ = ("region_error", "pairs", "error", "is_tally", "keys", "size", "rest", "extra_value", "verdicts", "is_remembered", "listed", "packed")
     REGION_ERROR_FIELD_NUMBER: _ClassVar[int]
     PAIRS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
@@ -864,7 +860,6 @@ class ScanResponse(_message.Message):
     REST_FIELD_NUMBER: _ClassVar[int]
     EXTRA_VALUE_FIELD_NUMBER: _ClassVar[int]
     VERDICTS_FIELD_NUMBER: _ClassVar[int]
-    PART_ROWS_FIELD_NUMBER: _ClassVar[int]
     IS_REMEMBERED_FIELD_NUMBER: _ClassVar[int]
     LISTED_FIELD_NUMBER: _ClassVar[int]
     PACKED_FIELD_NUMBER: _ClassVar[int]
@@ -877,11 +872,10 @@ class ScanResponse(_message.Message):
     rest: _containers.RepeatedScalarFieldContainer[bytes]
     extra_value: _containers.RepeatedScalarFieldContainer[bytes]
     verdicts: bytes
-    part_rows: _containers.RepeatedScalarFieldContainer[int]
     is_remembered: bool
     listed: _containers.RepeatedScalarFieldContainer[int]
     packed: bytes
-    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ..., extra_value: _Optional[_Iterable[bytes]] = ..., verdicts: _Optional[bytes] = ..., part_rows: _Optional[_Iterable[int]] = ..., is_remembered: bool = ..., listed: _Optional[_Iterable[int]] = ..., packed: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, region_error: _Optional[_Union[_errorpb_pb2.Error, _Mapping]] = ..., pairs: _Optional[_Iterable[_Union[KvPair, _Mapping]]] = ..., error: _Optional[_Union[KeyError, _Mapping]] = ..., is_tally: bool = ..., keys: _Optional[int] = ..., size: _Optional[int] = ..., rest: _Optional[_Iterable[bytes]] = ..., extra_value: _Optional[_Iterable[bytes]] = ..., verdicts: _Optional[bytes] = ..., is_remembered: bool = ..., listed: _Optional[_Iterable[int]] = ..., packed: _Optional[bytes] = ...) -> None: ...
 
 class BatchGetRequest(_message.Message):
     __slots__ = ("context", "keys", "version", "need_commit_ts", "page_bytes", "packs", "signed_ts")

@@ -12,7 +12,6 @@ from flaredb.errors import ConflictError, KeyExistsError, TransactionTooLargeErr
 from flaredb.model.outcomes import ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
-from flaredb.txn.answers import Abort, GetAnswer, PessimisticLockAnswer
 from flaredb.txn.commands import (
     Commit,
     KvGet,
@@ -220,37 +219,26 @@ def test_a_client_dies_at_any_step(pessimistic):
     assert outcomes == {2, 20}
 
 
-@pytest.mark.parametrize("when", ["always", "after its yes", "at the commit"])
-def test_without_range_locks_the_keys_are_deleted_one_by_one(when):
+def test_on_tikv_the_keys_are_deleted_one_by_one(monkeypatch):
+    monkeypatch.setattr("flaredb.testing.memory_txn.STORE_VERSION", "")
+    monkeypatch.setattr("flaredb.txn.reads.STORE_VERSION", "")
     db = filled()
     small = MemoryDatabase(db.store, options=ClientOptions(transaction_bytes_max=500))
-    if when != "always":
-        db.count()
-    refused = []
-
-    def older_store(command):
-        if isinstance(command, LockRange):
-            refused.append(command)
-            return PessimisticLockAnswer([Abort("no such operation")])
-        if isinstance(command, KvGet) and command.asks_version and when != "at the commit":
-            return GetAnswer(cluster_version="6.5.1")
-        return None
-
-    db.store.before = older_store
+    commands = recorded(db)
     with pytest.raises(TransactionTooLargeError):
         small.delete_range(prefix=b"r/")
     db.delete_range(prefix=b"r/")
-    assert len(refused) == (2 if when == "at the commit" else 0)
+    assert not any(isinstance(each, LockRange) for each in commands)
     assert not locks_in(db.store)
     assert list(db.keys()) == [b"a", b"z"]
 
 
 @pytest.mark.parametrize("pessimistic", [False, True])
 def test_with_snapshot_isolation_a_scan_that_begins_during_the_call_loses_no_update(pessimistic):
-    db = filled(isolation="snapshot")
+    db = MemoryDatabase(filled().store, isolation="snapshot")
     txn, scans = db.transaction(pessimistic=pessimistic), []
     txn.get(b"a")
-    db.put(b"r/05", b"2")
+    MemoryDatabase(db.store).put(b"r/05", b"2")
 
     def begin_scan(command):
         if isinstance(command, KvGet) and command.asks_version and not scans:

@@ -144,13 +144,13 @@ def test_a_renewal_conflicts_only_with_who_read_the_time(db, clock, read):
 
 
 def test_a_server_that_skips_the_question_gets_no_write(db, monkeypatch):
-    """As TiKV and FlareDB 0.2 do, which read the key instead."""
+    """As TiKV does, which reads the key instead."""
     answer = MemoryTransactions.answer
 
-    def older(self, command):
+    def like_tikv(self, command):
         return answer(self, replace(command, asks_version=False) if isinstance(command, KvGet) else command)
 
-    monkeypatch.setattr(MemoryTransactions, "answer", older)
+    monkeypatch.setattr(MemoryTransactions, "answer", like_tikv)
     monkeypatch.setattr("flaredb.testing.memory_txn.STORE_VERSION", "")
     db.put(b"k", b"1")
     for call in (db.put, db.put_if_absent, db.append, db.get_and_set):

@@ -17,13 +17,13 @@ from flaredb.model.outcomes import Rejected
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory_txn import MemoryTransactions
 from flaredb.txn.answers import Abort, PrewriteAnswer
-from flaredb.txn.commands import ConditionalWrite
+from flaredb.txn.commands import CANNOT_TAKE_TIMESTAMP, ConditionalWrite
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.commit.test_conditional_writes import CALLS, LOST, Order, at_next_write, open_database
 from tests.client.core.txn.test_plans import Interrupted
 from tests.patience import HANG_S
 
-REFUSED = PrewriteAnswer([Abort("unknown assertion level 101")])
+REFUSED = PrewriteAnswer([Abort(CANNOT_TAKE_TIMESTAMP)])
 
 
 class Leader(Interrupted):
@@ -31,7 +31,7 @@ class Leader(Interrupted):
 
     def __init__(self, clock):
         super().__init__()
-        self._txns, self.clock, self.sent, self.is_old = MemoryTransactions(clock), clock, [], False
+        self._txns, self.clock, self.sent, self.lacks_pd = MemoryTransactions(clock), clock, [], False
 
     def _outcome(self, core, step):
         if isinstance(step, AskTimestamp):
@@ -40,7 +40,7 @@ class Leader(Interrupted):
         if isinstance(step, AskTxnStore):
             takes = getattr(step.command, "takes_timestamp", False)
             self.sent.append("taking" if takes else type(step.command).__name__)
-            if takes and self.is_old:
+            if takes and self.lacks_pd:
                 return REFUSED
             if takes:
                 self._txns._max_ts = self._txns.timestamp()
@@ -131,13 +131,13 @@ def test_the_calls_do_what_they_do_with_timestamps_of_their_own(db):
         assert (db.store.sent.count("taking") > 50, twin.store.sent.count("taking")) == (True, 0)
 
 
-@pytest.mark.parametrize("goes_back", [False, True])
+@pytest.mark.parametrize("loses_pd", [False, True])
 @pytest.mark.parametrize("name", ["increment", "append", "swap", "get_and_delete", "put", "put_many"])
-def test_a_request_whose_response_is_lost_applies_once(db, name, goes_back):
+def test_a_request_whose_response_is_lost_applies_once(db, name, loses_pd):
     def lose_response(command):
         assert command.takes_timestamp
         db.store._txns.answer(command)
-        db.store.is_old = goes_back
+        db.store.lacks_pd = loses_pd
         for _ in range(3):
             MemoryDatabase(db.store).put(b"a", b"100")
         return LOST
@@ -148,18 +148,18 @@ def test_a_request_whose_response_is_lost_applies_once(db, name, goes_back):
     assert db.get(b"a") == b"100"
 
 
-@pytest.mark.parametrize("goes_back", [False, True])
-def test_a_request_that_its_retry_has_overtaken_applies_nothing(db, goes_back):
+@pytest.mark.parametrize("loses_pd", [False, True])
+def test_a_request_that_its_retry_has_overtaken_applies_nothing(db, loses_pd):
     delayed = []
 
     def delay(command):
         delayed.append(command)
-        db.store.is_old = goes_back
+        db.store.lacks_pd = loses_pd
         return LOST
 
     at_next_write(db, delay)
     assert [db.increment(b"a") for _ in range(3)] == [2, 3, 4]
-    assert db.store._txns.answer(*delayed).is_cancelled == goes_back
+    assert db.store._txns.answer(*delayed).is_cancelled == loses_pd
     assert db.get(b"a") == b"4"
 
 
@@ -184,10 +184,10 @@ def test_an_unknown_outcome_names_the_request_and_its_last_commit_timestamp(db):
 
 
 def test_after_a_refusal_the_client_takes_its_timestamps_for_a_while(db):
-    db.store.is_old = True
+    db.store.lacks_pd = True
     assert requests_of(db, lambda: db.increment(b"a")) == ["taking", "timestamp", "ConditionalWrite"]
     assert requests_of(db, lambda: db.increment(b"a")) == ["timestamp", "ConditionalWrite"]
-    db.store.is_old = False
+    db.store.lacks_pd = False
     db.store.clock.now += PROBE_AGAIN_MS / 1000
     assert requests_of(db, lambda: [db.increment(b"a") for _ in range(3)])[-1] == "taking"
     assert db.get(b"a") == b"6"
@@ -260,7 +260,7 @@ def test_a_copy_whose_first_request_is_lost_cannot_tell_whose_commit_it_finds(af
     db.increment(b"n")
     db.increment(b"n")
     with resume() as copy:
-        at_next_write(copy, lambda _command: setattr(db.store, "is_old", is_refused) or LOST)
+        at_next_write(copy, lambda _command: setattr(db.store, "lacks_pd", is_refused) or LOST)
         with pytest.raises(UndeterminedError, match="suspended"):
             copy.increment(b"n")
         assert (copy.get(b"n"), requests_of(copy, lambda: copy.put(b"other", b""))[0]) == (b"2", "timestamp")

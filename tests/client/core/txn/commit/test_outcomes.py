@@ -55,7 +55,7 @@ def at_prewrites(times, disturb, make):
     return disturbed
 
 
-def on_older_stores(make):
+def on_tikv(make):
     """Only there can a single call have a conflict."""
 
     def general(client):
@@ -101,9 +101,9 @@ def increment(client):
 READ, PUT, CLEAR = ("get", b"read"), ("put_many", BOTH), ("delete_range", b"l", b"o", None)
 KINDS = {
     "lone write": (lone_put, ONE, {}),
-    "lone write after conflicts": (on_older_stores(at_prewrites(3, overtake, lone_put)), ONE, {}),
+    "lone write after conflicts": (on_tikv(at_prewrites(3, overtake, lone_put)), ONE, {}),
     "increment": (increment, ONE, {}),
-    "one phase": (on_older_stores(block(("get", b"a"), ("put_many", ONE))), ONE, {}),
+    "one phase": (on_tikv(block(("get", b"a"), ("put_many", ONE))), ONE, {}),
     "conditional": (block(("get", b"l/1"), ("add", b"a", 1)), ONE, {}),
     "async": (block(PUT), BOTH, {}),
     "two phases": (block(PUT), BOTH, TWO_PHASES),
@@ -117,7 +117,7 @@ KINDS = {
     "adds": (block(("add", b"a", 1), ("add", b"z", 1)), BOTH, {}),
     "retry locks": (at_prewrites(2, overtake, block(PUT)), BOTH, {}),
     "wait for a range lock": (behind_a_count(block(READ, PUT)), BOTH, {}),
-    "single call again": (on_older_stores(at_prewrites(1, overtake, increment)), ONE, {}),
+    "single call again": (on_tikv(at_prewrites(1, overtake, increment)), ONE, {}),
     "run_transaction": (
         at_prewrites(2, overtake, lambda it: run_transaction(it.txns, transfer, False, True)),
         BOTH,
@@ -267,7 +267,7 @@ def puts(count, *more):
         (block(("get", b"a"), ("add", b"a", 1)), {}, "one phase"),
         (block(("put", b"a", bytes(1 << 20))), {}, "one phase"),
         (block(puts(257), pessimistic=True), {}, "one phase"),
-        (on_older_stores(block(puts(1))), {}, "one phase"),
+        (on_tikv(block(puts(1))), {}, "one phase"),
         (block(puts(1)), {"one_phase_commit": False}, "async"),
         (block(puts(255, b"z")), {}, "async"),
         (block(puts(256, b"z")), {}, "two phases"),

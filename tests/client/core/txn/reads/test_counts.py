@@ -5,40 +5,46 @@ import pytest
 import flaredb
 from flaredb.client.core.txn import single_calls
 from flaredb.client.core.txn.reads import tallies
-from flaredb.client.core.txn.shared.server_features import PROBE_AGAIN_MS
 from flaredb.errors import NotSupportedError, RequestRefusedError, TransactionTooLargeError
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.txn import reads
-from flaredb.txn.answers import Abort, GetAnswer, PrewriteAnswer
+from flaredb.txn.answers import Abort, PrewriteAnswer
 from flaredb.txn.commands import Commit, CountKeys, EstimateSize, KvGet, Mutation, Op, Prewrite
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.state.test_own_rows import Counting, key
 from tests.client.test_database import conflicts
 
 
-class Release(Counting):
-    """A store that can be one of 0.3, which skips the fields that it does not know."""
+class Store(Counting):
+    """It can be TiKV's, which tells no version and cannot count."""
 
-    is_old = False
+    is_tikv = False
     questions = 0
 
     def _outcome(self, core, step):
         command = getattr(step, "command", None)
         if isinstance(command, KvGet) and command.asks_version:
             self.questions += 1
-            if self.is_old:
-                return GetAnswer(cluster_version="6.5.1")
-        if isinstance(command, CountKeys | EstimateSize) and self.is_old:
-            step.command = command.scan(command.start_key, command.end_key, 1, reverse=False, key_only=True)
-        return super()._outcome(core, step)
+            if self.is_tikv:
+                return None
+        assert not (self.is_tikv and isinstance(command, CountKeys | EstimateSize))
+        outcome = super()._outcome(core, step)
+        if self.is_tikv and isinstance(outcome, PrewriteAnswer):
+            outcome.cluster_version = ""
+        return outcome
+
+
+on_tikv = pytest.mark.parametrize("store", ["TiKV"], indirect=True)
 
 
 @pytest.fixture
-def store(monkeypatch):
+def store(request, monkeypatch):
     monkeypatch.setattr(reads, "CHUNK_ROWS", 8)
     monkeypatch.setattr(reads, "COUNT_ROWS", 16)
     monkeypatch.setattr(tallies, "LEFT_OUT_BYTES", 20)
-    return Release()
+    store = Store()
+    store.is_tikv = getattr(request, "param", "") == "TiKV"
+    return store
 
 
 @pytest.fixture
@@ -59,7 +65,7 @@ def test_a_count_and_its_check_fetch_no_keys(db, store):
     assert (db.count(), db.count(b"z", b"a"), store.rows, store.questions) == (55, 0, 0, 0)
 
 
-@pytest.mark.parametrize("is_old", [False, True])
+@pytest.mark.parametrize("store", ["FlareDB", "TiKV"], indirect=True)
 @pytest.mark.parametrize(
     ("change", "is_conflict"),
     [
@@ -69,8 +75,7 @@ def test_a_count_and_its_check_fetch_no_keys(db, store):
         (lambda db: db.put(b"outside", b""), False),
     ],
 )
-def test_a_count_is_checked_at_the_commit(db, store, is_old, change, is_conflict):
-    store.is_old = is_old
+def test_a_count_is_checked_at_the_commit(db, change, is_conflict):
     txn = db.transaction()
     txn.delete(key(3))
     assert txn.count(prefix=b"k") == 99
@@ -120,15 +125,11 @@ def test_the_rows_under_a_range_delete_do_not_count():
             assert (before.count(), db.count(), db.estimate_size()) == (5_000, 21, flaredb.RangeSize(21, 105))
 
 
-def test_a_store_may_go_back_and_return(db, store):
-    assert db.count() == 100
-    store.is_old = True
+@on_tikv
+def test_on_tikv_a_count_scans_and_there_is_no_estimate(db, store):
     assert (db.count(), db.count(), store.questions) == (100, 100, 1)
-    with pytest.raises(NotSupportedError, match=r"needs FlareDB 0\.4"):
+    with pytest.raises(NotSupportedError, match="not available on TiKV"):
         db.estimate_size()
-    store.is_old, store.rows = False, 0
-    db._operations.core().features._fresh_until_ms -= PROBE_AGAIN_MS
-    assert (db.count(), store.rows) == (100, 0)
 
 
 def test_a_raw_view_has_no_estimate():
@@ -158,9 +159,9 @@ def test_a_cluster_counts_and_estimates_over_regions(shared_cluster):
 # ---------------------------------------------------------------- in batches
 
 
+@on_tikv
 @pytest.mark.parametrize("in_view", [False, True])
 def test_batches_delete_what_is_too_large_for_a_transaction(db, store, in_view):
-    store.is_old = True
     db.put(b"other", b"")
     with MemoryDatabase(store, options=flaredb.ClientOptions(transaction_bytes_max=1_000)) as small:
         calls, named = (small.view(b"k"), {"everything": True}) if in_view else (small, {"prefix": b"k"})

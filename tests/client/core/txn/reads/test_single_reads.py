@@ -30,12 +30,12 @@ each_read = pytest.mark.parametrize(("read", "expected"), READS.values(), ids=RE
 
 
 class Store(Recording):
-    is_old = has_definition_elsewhere = False
+    forgets = has_definition_elsewhere = False
 
     def _outcome(self, core, step):
         outcome = super()._outcome(core, step)
         if isinstance(outcome, PairsAnswer):
-            outcome.is_remembered &= not self.is_old
+            outcome.is_remembered &= not self.forgets
             outcome.extra_value = None if self.has_definition_elsewhere else outcome.extra_value
         return outcome
 
@@ -60,10 +60,10 @@ def test_it_takes_one_request(db, read, expected):
 
 @each_read
 def test_a_store_that_does_not_remember_it_is_not_believed_and_seldom_asked(db, read, expected):
-    db.store.is_old = True
+    db.store.forgets = True
     assert [read(db) for _ in range(18)] == [expected] * 18
     assert (db.store.timestamps(), len(db.store.requests)) == (18, 2 * 18 + 2)
-    db.store.is_old = False
+    db.store.forgets = False
     db.store.requests.clear()
     assert (read(db), len(db.store.requests)) == (expected, 1)
 

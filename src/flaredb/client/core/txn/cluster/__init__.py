@@ -1,1 +1,1 @@
-"""What every mechanism asks of the cluster: requests to many regions, the stores' features, and times of expiry."""
+"""What every mechanism asks of the cluster: requests to many regions, the stores' version, and times of expiry."""

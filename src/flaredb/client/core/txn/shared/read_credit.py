@@ -2,8 +2,7 @@
 
 A try that fails costs a request, because the read then starts again with a timestamp. So tries are paid from a credit,
 as retries are from a retry budget: a success earns 2, and a failure costs 8. Without credit, reads take a timestamp
-and earn 1. So if more than a fifth of the tries fail, for an older store or contention, as few as one read in
-nine makes one.
+and earn 1. So if more than a fifth of the tries fail, as under contention, as few as one read in nine makes one.
 """
 
 from __future__ import annotations
