@@ -102,7 +102,7 @@ async def test_tikv_has_no_watches_of_a_database(rig: Rig, pd: FakePd, monkeypat
     monkeypatch.delitem(coprocessor._READERS, COMMITS_PLUGIN)
     monkeypatch.setattr(TxnCore, "timestamp", lambda *_: (yield from ()) or 9)  # this PD gives none
     async with aio.open(f"flaredb://{pd.address}", timeout=60) as db:
-        with pytest.raises(NotSupportedError, match=r"need FlareDB 0\.3"):
+        with pytest.raises(NotSupportedError, match="need FlareDB's stores"):
             await db.watch()
 
 

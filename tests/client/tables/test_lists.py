@@ -226,7 +226,7 @@ def test_a_query_fetches_only_the_rows_that_it_returns(store, issues, name, quer
 
 
 @pytest.mark.parametrize(("regions", "is_tikv", "scans"), [(1, False, 1), (2, False, 2), (1, True, 5)])
-def test_prefixes_share_a_request_for_each_region_unless_the_store_is_tikv(store, issues, regions, is_tikv, scans):
+def test_prefixes_share_a_request_for_each_region_except_on_tikv(store, issues, regions, is_tikv, scans):
     store.is_tikv = is_tikv
     with MemoryDatabase(store) as db:
         entries = db.scan(prefix=pack(("table", "issues", "index", "by_state")), keys_only=True)

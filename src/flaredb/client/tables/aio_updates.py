@@ -172,7 +172,7 @@ class _Update(Generic[R]):
         """Returns the new keys of the records that it has changed."""
         declared, layout, rows = self._declared, self._layout, Rows(txn, self._declared)
         await rows.read(key for key in keys if key not in self._moved)
-        if self._table_id is not None and rows.definition.id not in (0, self._table_id):  # release 0.4 stores no id
+        if self._table_id is not None and rows.definition.id != self._table_id:
             raise TableError(f"table {layout.name!r} was dropped during the update")
         index = None if self._query._index is None else declared.ready_index(rows.definition, self._query._index)
 
