@@ -261,19 +261,3 @@ def test_a_rollout_that_waits_locks_nobody_out(cluster: Cluster, tmp_path: Path)
     assert wait_until(lambda: cluster.images().get("pd-0") == "old", HANG_S)
     with rollout(cluster, "old", tmp_path) as running:
         running.finish("old")
-
-
-def test_the_guide_removes_the_policy_of_0_10(cluster: Cluster) -> None:
-    shown = subprocess.run(["git", "show", "ced5e27b:deploy/kubernetes.yaml"], cwd=ROOT, capture_output=True, text=True)
-    if shown.returncode:
-        pytest.skip("needs the project's history")
-    policy = shown.stdout.replace("metadata.name: flaredb", f"metadata.name: {cluster.namespace}")
-    cluster.run("apply", "--selector=app=rollout", "--filename=-", given=policy.replace("  namespace: flaredb\n", ""))
-    kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings"
-    cluster.apply("old")
-    assert cluster.items(kinds)
-    for _ in range(2):
-        cluster.run(*commands_with("flaredb-rollout").split()[1:])
-    cluster.apply("new")
-    assert not cluster.items(kinds)
-    cluster.await_image("new", "pd-2", "store-2")

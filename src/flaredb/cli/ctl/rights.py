@@ -123,7 +123,7 @@ def _warn_of_wider_grants(session: Session, name: str, prefixes: tuple[bytes, ..
 @rights.command("enable")
 @pass_session
 def enable_rights(session: Session) -> int:
-    """Allow clients only what is granted to them. It needs TLS; FlareDB 0.3 cannot run in the cluster afterwards."""
+    """Allow clients only what is granted to them. It needs TLS."""
     return _change(session, "enable", {}, f"rights are {_state(True)}")
 
 
