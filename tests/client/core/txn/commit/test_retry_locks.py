@@ -145,6 +145,7 @@ def test_the_locks_of_a_retry_that_hangs_lapse_and_its_reads_are_still_checked()
 def test_on_tikv_retry_locks_are_on_keys(db, monkeypatch):
     monkeypatch.setattr("flaredb.testing.memory_txn.STORE_VERSION", "")
     monkeypatch.setattr("flaredb.txn.reads.STORE_VERSION", "")
+    db = MemoryDatabase(db.store)
     db.store.before = lambda command: PessimisticLockAnswer([Abort("no")]) if isinstance(command, LockRange) else None
     overtaken = []
 
