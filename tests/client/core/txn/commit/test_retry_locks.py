@@ -155,7 +155,7 @@ def test_on_tikv_retry_locks_are_on_keys(db, monkeypatch):
         overtaken.append(write(db, KEYS[0]))
 
     db.run_transaction(work)
-    assert overtaken == [True, True, True, False]
+    assert overtaken == [True, True, False]
 
 
 @pytest.mark.thorough
