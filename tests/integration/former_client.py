@@ -1,7 +1,6 @@
-"""A program of a former version. It makes a call of the kind that each line of input names, and prints the outcome."""
+"""A program of the last release. It makes a call of the kind that each line of input names, and prints the outcome."""
 
 import contextlib
-import inspect
 import itertools
 import os
 import random
@@ -72,7 +71,7 @@ def database_works(address, stack):
 
 
 def table_works(address, stack):
-    """As ``database_works``, for what clients and stores have from 0.4 on: tables and range locks."""
+    """As ``database_works``, for tables and range locks."""
     indexing = stack.enter_context(flaredb.open(address, timeout=PATIENCE_S))
     tickets = indexing.table("tickets", Ticket, key="id", indexes={"place": flaredb.Unique("place")})
 
@@ -84,11 +83,10 @@ def table_works(address, stack):
         indexing.run_transaction(move_to_end, pessimistic=True, timeout=PATIENCE_S)
         assert not tickets.check().problems
         assert tickets.index("place").page(limit=2).records
-        if "prefixes" in inspect.signature(tickets.page).parameters:
-            with indexing.snapshot() as moment:
-                places, rows = tickets.within(moment).index("place"), list(tickets.within(moment).scan())
-                feed = places.page(prefixes=[0, *(ticket.place for ticket in rows)]).records
-                assert feed == sorted(rows, key=lambda ticket: ticket.place)
+        with indexing.snapshot() as moment:
+            places, rows = tickets.within(moment).index("place"), list(tickets.within(moment).scan())
+            feed = places.page(prefixes=[0, *(ticket.place for ticket in rows)]).records
+            assert feed == sorted(rows, key=lambda ticket: ticket.place)
 
     return {"table": index}
 
@@ -109,16 +107,13 @@ def main(address, version):
     assert flaredb.__version__ == version, "the former version runs"
     rng = random.Random(2)
     with contextlib.ExitStack() as stack:
-        has_database = hasattr(flaredb, "open")
-        db = stack.enter_context((flaredb.open if has_database else flaredb.connect)(address, timeout=PATIENCE_S))
+        db = stack.enter_context(flaredb.open(address, timeout=PATIENCE_S))
 
         def move():
             locks = rng.random() < 0.5
             db.run_transaction(lambda txn: transfer(txn, locks, rng), pessimistic=locks, timeout=PATIENCE_S)
 
-        works = {"transfer": move, **(database_works(address, stack) if has_database else {})}
-        if hasattr(flaredb, "Table"):
-            works |= table_works(address, stack)
+        works = {"transfer": move, **database_works(address, stack), **table_works(address, stack)}
 
         def call(name):
             os.write(1, f"{name}:{outcome_of(works[name])}\n".encode())

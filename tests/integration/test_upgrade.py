@@ -1,30 +1,28 @@
-"""Clusters go on with a newer version: on old data directories, and store by store while clients write."""
+"""Clusters go on with this release: server by server from the last one, and by a full stop from earlier ones."""
 
 from __future__ import annotations
 
-import fcntl
-import io
 import subprocess
+import sys
 import tarfile
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 import flaredb
-from flaredb import __version__, errors
-from flaredb.cli.doctor.examine import examine
+from flaredb import __version__
 from flaredb.local.probe import asked_again, status_json
 from flaredb.local.waiting import wait_until
-from flaredb.model.features import Feature
-from flaredb.server.data_format import FORMAT, PLAIN_FORMAT, VERSION_FILE, check_format
+from flaredb.server.data_format import FORMAT, VERSION_FILE
 from flaredb.store.messages import INSTALLED
 from flaredb.testing import Cluster as KeptCluster
+from tests.cli.rig import run
 from tests.integration.cluster import Cluster
 from tests.integration.upgrade_load import Load
 from tests.marks import nightly_after
 from tests.patience import HANG_S
+from tests.releases.commits import LAST, environment_of
 from tests.tidy.sources import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -32,64 +30,6 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 FIRST_FORMAT = ROOT / "tests" / "integration" / "testdata" / "first-format.tar.xz"
 """PD and three stores of format 1, killed while store 2 was down. Each of two regions had 150 rows; every tenth row was
 deleted."""
-
-FIRST = "c3079db7e8b9f9fa6a7f7d25ea5b2a2af78e375f"
-SECOND = "4ed4f5fc210270c4aec9389a716b8834255eeb3c"
-RELEASES = {
-    "0.3.0": "2fc514cbdfdad2cd9252cbe2295f1c5d560e4d1c",
-    "0.4.0": "63f811bc2f3e0f5ce33190563b09a6e93c2179dd",
-    "0.5.0": "0190e797a87b0291990d5add98000ae70590ecbe",
-    "0.6.0": "14bd1e38d6bb9dfe620c22a2d22adba4b1b4f413",
-    "0.7.0": "5dfb47d5ed3f0a597992a9c8eb7e89dc82d5b432",
-    "0.8.0": "d4fa8b4207e099604f750cba9c4186a413af1852",
-    "0.9.0": "46d2d80bd6bd7468260ec860ec879883cb9654bc",
-    "0.10.0": "ced5e27bf30db0ddd6bd68820dada08ee9f00904",
-}
-"""The commits of the releases since then. Their processes, and those of SECOND, must serve together with today's."""
-NEWEST_FORMATS = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 5, "0.7.0": 5, "0.8.0": 5, "0.9.0": 5, "0.10.0": 5}
-"""Of the data directories that each release opens."""
-
-
-def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
-    with tarfile.open(FIRST_FORMAT) as archive:
-        archive.extractall(tmp_path, filter="data")
-    with KeptCluster(3, split_keys=["m"], directory=tmp_path) as cluster, cluster.connect() as db:
-        kept = {b"%s%03d" % (b"az"[at % 2 :][:1], at): b"value %d" % at for at in range(300) if at % 10}
-        assert dict(db.scan(limit=None)) == {**kept, b"swapped": b"once", b"after": b"kill"}
-        db.put(b"new", b"row", ttl=600)
-        db.run_transaction(lambda txn: txn.put(b"new", b"transaction"))
-    assert f"format {PLAIN_FORMAT}\n" in (tmp_path / "store-2" / VERSION_FILE).read_text()
-
-
-def environment_of(commit: str, tmp_path: Path) -> dict[str, str]:
-    """The environment in which a process runs that commit. Tests share its files, so that they are compiled once."""
-    shared = ROOT / "build" / "releases" / commit[:8]
-    shared.mkdir(parents=True, exist_ok=True)
-    with (shared / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (shared / "src").exists():
-            _unpack(commit, shared / "partial")
-            (shared / "partial" / "src").rename(shared / "src")
-    link = tmp_path / "former" / commit[:8]
-    if not link.exists():
-        link.parent.mkdir(parents=True, exist_ok=True)
-        link.symlink_to(shared / "src")
-    return {"PYTHONPATH": str(link)}
-
-
-def _unpack(commit: str, target: Path) -> None:
-    archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"needs the project's history: {archive.stderr.decode().strip()}")
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as source:
-        source.extractall(target, filter="data")
-
-
-def drop_memory_limits(directory: Path) -> None:
-    """Releases before 0.3 refuse this setting, which a local cluster gives its stores."""
-    for path in directory.glob("store-*.toml"):
-        lines = path.read_text().splitlines(keepends=True)
-        path.write_text("".join(line for line in lines if "memory-usage-limit" not in line))
 
 
 SHORT_LOGS = {
@@ -102,15 +42,23 @@ SHORT_LOGS = {
 }
 
 
-@pytest.mark.parametrize("release", nightly_after(1, reversed(RELEASES)))
-def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, release: str) -> None:
-    former = environment_of(RELEASES[release], tmp_path)
-    former_format = NEWEST_FORMATS[release]
-    has_tables, has_fragments = former_format >= 4, former_format >= 5
-    cluster = Cluster(tmp_path, 3, config=SHORT_LOGS, pds=3)
-    children = [*cluster.pds, *(store.child for store in cluster.stores)]
-    for child in children:
-        child.environment = former
+def test_a_cluster_of_the_first_format_goes_on(tmp_path: Path) -> None:
+    with tarfile.open(FIRST_FORMAT) as archive:
+        archive.extractall(tmp_path, filter="data")
+    with KeptCluster(3, split_keys=["m"], directory=tmp_path) as cluster, cluster.connect() as raw:
+        kept = {b"%s%03d" % (b"az"[at % 2 :][:1], at): b"value %d" % at for at in range(300) if at % 10}
+        assert dict(raw.scan(limit=None)) == {**kept, b"swapped": b"once", b"after": b"kill"}
+        raw.put(b"new", b"row", ttl=600)
+        with flaredb.open(cluster.url, timeout=HANG_S) as db:
+            db.put(b"new", b"transaction")
+    assert f"format {FORMAT}\n" in (tmp_path / "store-2" / VERSION_FILE).read_text()
+
+
+@pytest.mark.parametrize("is_pd_first", nightly_after(1, [True, False]))
+def test_the_last_release_is_upgraded_under_load_and_taken_back(tmp_path: Path, is_pd_first: bool) -> None:
+    """The guide upgrades PD first. But where a machine has a store and a member, PD's leader may be the last."""
+    former = environment_of(LAST, tmp_path)
+    cluster = cluster_of(LAST, tmp_path, config=SHORT_LOGS, pds=3)
 
     def change_pd(environment: dict[str, str]) -> None:
         """The leader in the middle: it may be followed by either version."""
@@ -126,138 +74,70 @@ def test_a_database_is_upgraded_under_load_and_taken_back(tmp_path: Path, releas
     def change_stores(environment: dict[str, str]) -> None:
         for number in (1, 2, 3):
             restart_store(cluster, number, environment, by_snapshot=number == 1)
-            # A range tombstone would end the way back to 0.3, and to 0.4 while the stores believe that all run 0.5.
-            if has_fragments or (has_tables and (number == 3) == bool(environment)):
-                load.db.put_many({b"log/%d" % at: b"v" for at in range(300)})
-                load.db.delete_range(prefix=b"log/")
-                assert not load.db.count(prefix=b"log/")
+            load.db.put_many({b"log/%d" % at: b"v" for at in range(300)})
+            load.db.delete_range(prefix=b"log/")
+            assert not load.db.count(prefix=b"log/")
             for value in (b"%d" % at for at in range(10)):
                 load.db.put(b"price", value)
                 assert from_replicas.get(b"price") == value
             load.await_progress()
+            cluster.wait_for(lambda: run("status", "--pd", cluster.pd_address).code == 0)
 
     with (
         cluster,
-        Load(cluster.pd_address, former, release, with_database=True, with_tables=has_tables) as load,
+        Load(cluster.pd_address, former, LAST) as load,
         flaredb.open(cluster.pd_address, timeout=HANG_S, replica_read=True) as from_replicas,
     ):
         load.await_progress()
         assert not upgraded(tmp_path), "the former version runs"
-        change_pd({})
-        change_stores({})
-        assert upgraded(tmp_path) == len(children)
-        assert max(formats(tmp_path)) == former_format
-        cluster.wait_for(lambda: from_replicas.get(b"price") and has_follower_reads(from_replicas))
-        change_stores(former)
-        change_pd(former)
+        steps = [change_pd, change_stores] if is_pd_first else [change_stores, change_pd]
+        for change in steps:
+            change({})
+        assert upgraded(tmp_path) == 6
+        for change in reversed(steps):
+            change(former)
         assert not upgraded(tmp_path)
 
 
-@pytest.mark.parametrize("release", nightly_after(1, ["0.4.0", "0.3.0"]))
-def test_ranges_are_deleted_throughout_an_upgrade_and_then_end_the_way_back(tmp_path: Path, release: str) -> None:
-    former = environment_of(RELEASES[release], tmp_path)
-    cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
-    for child in (cluster.pd, *(store.child for store in cluster.stores)):
-        child.environment = former
-    former_format = NEWEST_FORMATS[release]
-    rows = {b"%b/%04d" % (name, at): b"v" for name in (b"log", b"mail") for at in range(1_000)}
+WRITER = """
+import sys, flaredb
+with flaredb.connect(sys.argv[1], timeout=300) as old:
+    old.put_many({b"raw/%d" % at: b"v" for at in range(100)})
+    old.run_transaction(lambda txn: txn.put_many({b"A": b"1", b"z": b"2"}))
+"""
 
-    def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
-        restart_store(cluster, number, environment, by_snapshot=by_snapshot)
-        delete_rows()
-        load.await_progress()
 
-    def delete_rows() -> None:
-        load.db.put_many(rows)
-        load.db.delete_range(b"log/", b"n")
-        assert not list(load.db.scan(b"log/", b"n"))
-
-    with cluster, Load(cluster.pd_address, former, release) as load:
-        delete_rows()
-        cluster.kill_pd()
-        cluster.pd.environment = {}
+@pytest.mark.parametrize("release", nightly_after(1, ["0.2.0", "0.5.0", "0.10.0"]))
+def test_an_earlier_release_is_upgraded_by_a_full_stop_that_a_lost_store_misses(tmp_path: Path, release: str) -> None:
+    """PD keeps the old version in that store's record. Programs get all calls nevertheless."""
+    with cluster_of(release, tmp_path) as cluster:
+        command = [sys.executable, "-P", "-c", WRITER, cluster.pd_address]
+        subprocess.run(command, env=environment_of(release, tmp_path), check=True, timeout=HANG_S)
+        for child in (*(store.child for store in cluster.stores), cluster.pd):
+            child.kill()
+            child.environment = {}
         cluster.restart_pd()
-        restart(1, {}, by_snapshot=True)
-        restart(2, {})
-        assert max(formats(tmp_path)) <= former_format
-        restart_store(cluster, 3, {}, by_snapshot=False)
-        cluster.stop_store(3)
-        cluster.wait_for(lambda: delete_rows() or formats(tmp_path)[:3] == [2, 5, 5])
-        outrun(cluster, 3)
-        assert formats(tmp_path)[3] <= former_format
-        assert "start FlareDB 0.5 or newer" in refusal(cluster, 3, former), "PD refuses what the directory allows"
-        restart(3, {}, by_snapshot=True)
-        assert formats(tmp_path) == [2, 5, 5, 5]
-        assert "has format 5" in refusal(cluster, 1, former)
-        restart(1, {})
+        cluster.restart(1)
+        cluster.restart(2)
+        with flaredb.open(cluster.pd_address, timeout=HANG_S) as db, flaredb.connect(cluster.pd_address) as raw:
+            assert dict(db.scan()) == {b"A": b"1", b"z": b"2"}
+            assert raw.count(prefix=b"raw/", timeout=HANG_S) == 100
+            with db.watch(prefix=b"brief") as watch:
+                db.put(b"brief", b"1", ttl=600)
+                assert watch.next(HANG_S).value == b"1"
+        cluster.restart(3)
+        cluster.wait_for(lambda: run("status", "--pd", cluster.pd_address).code == 0)
 
 
-def test_processes_of_the_second_release_are_upgraded_one_by_one_under_load(tmp_path: Path) -> None:
-    former = environment_of(SECOND, tmp_path)
-    cluster = Cluster(tmp_path, 3, config=SHORT_LOGS)
-    drop_memory_limits(tmp_path)
-    children = [cluster.pd, *(store.child for store in cluster.stores)]
-    for child in children:
-        child.environment = former
-
-    def restart(number: int, environment: dict[str, str], *, by_snapshot: bool = False) -> None:
-        restart_store(cluster, number, environment, by_snapshot=by_snapshot)
-        load.await_progress()
-
-    def restart_pd(environment: dict[str, str]) -> None:
-        cluster.kill_pd()
-        cluster.pd.environment = environment
-        cluster.restart_pd()
-        load.await_progress()
-
-    with cluster, Load(cluster.pd_address, former, "0.1.0") as load:
-        db = load.db
-        news = (lambda: db.put(b"brief", b"1", ttl=600), lambda: db.watch(prefix=b"hot").close())
-        load.await_progress()
-        assert not upgraded(tmp_path), "the former version runs"
-        assert all(map(is_refused, news))
-        restart_pd({})
-        restart(1, {}, by_snapshot=True)
-        restart(2, {})
-        restart(3, former, by_snapshot=True)
-        assert all(map(is_refused, news))
-        restart(3, {})
-        assert upgraded(tmp_path) == len(children)
-        cluster.wait_for(lambda: not is_refused(news[1]))
-        with db.transaction() as txn:
-            cluster.wait_for(lambda: not is_refused(lambda: txn.put(b"brief", b"1", ttl=600)))
-            txn.rollback()
-        load.await_progress()
-
-        # No ttl was written, so everything can go back, under clients that have seen the new version.
-        for number in (1, 2, 3):
-            restart(number, former)
-        assert all(map(is_refused, news))
-        restart_pd(former)
-        restart_pd({})
-        for number in (1, 2, 3):
-            restart(number, {})
-        cluster.wait_for(lambda: not is_refused(news[1]))
-        assert formats(tmp_path) == [2, 2, 2, 2]
-
-        cluster.stop_store(3)
-        cluster.wait_for(lambda: not is_refused(news[0]))
-        assert 0 < db.ttl(b"brief") <= 600
-        with db.watch(prefix=b"hot") as watch:
-            first, second = (int(watch.next(HANG_S).value) for _ in range(2))
-            assert second == first + 1
-        cluster.wait_for(lambda: formats(tmp_path) == [2, 3, 3, 2])
-        outrun(cluster, 3)
-        assert "start FlareDB 0.3 or newer" in refusal(cluster, 3, former), "PD refuses what the directory allows"
-        restart(3, {}, by_snapshot=True)
-        assert formats(tmp_path) == [2, 3, 3, 3]
-        assert "has format 3" in refusal(cluster, 1, former)
-        restart(1, {})
-        assert formats(tmp_path) == [2, 3, 3, 3]
-
-
-def has_follower_reads(db: flaredb.Database) -> bool:
-    return db._client._core.txn.features.has(Feature.FOLLOWER_READS)
+def cluster_of(release: str, directory: Path, **options: Any) -> Cluster:
+    """Three stores and PD, which will start with that release."""
+    cluster = Cluster(directory, 3, **options)
+    for child in (*cluster.pds, *(store.child for store in cluster.stores)):
+        child.environment = environment_of(release, directory)
+    for path in directory.glob("store-*.toml") if release in ("0.1.0", "0.2.0") else ():  # they refuse this setting
+        lines = path.read_text().splitlines(keepends=True)
+        path.write_text("".join(line for line in lines if "memory-usage-limit" not in line))
+    return cluster
 
 
 def restart_store(cluster: Cluster, number: int, environment: dict[str, str], *, by_snapshot: bool) -> None:
@@ -269,14 +149,6 @@ def restart_store(cluster: Cluster, number: int, environment: dict[str, str], *,
     cluster.restart(number)
     if by_snapshot:
         cluster.wait_for(lambda: cluster.log(number).count(INSTALLED) >= installed + 2)
-
-
-def is_refused(call: Callable[[], object]) -> bool:
-    try:
-        call()
-    except errors.NotSupportedError:
-        return True
-    return False
 
 
 def outrun(cluster: Cluster, stopped: int) -> None:
@@ -291,36 +163,8 @@ def outrun(cluster: Cluster, stopped: int) -> None:
     cluster.wait_for(lambda: all(state(at)["apply_state"]["truncated_index"] > last[at] for at in paths))
 
 
-def refusal(cluster: Cluster, number: int, environment: dict[str, str]) -> str:
-    """What a store says that must not start."""
-    cluster.stop_store(number)
-    child = cluster.store(number).child
-    child.environment = environment
-    child.start()
-    cluster.wait_for(lambda: not child.is_running())
-    assert child.exit_code
-    return child.log_tail()
-
-
-def formats(directory: Path) -> list[int]:
-    """Of PD and the stores."""
-    return [check_format(file.parent) for file in sorted(directory.glob(f"*/{VERSION_FILE}"))]
-
-
 def upgraded(directory: Path) -> int:
     return sum(__version__ in file.read_text() for file in directory.glob(f"*/{VERSION_FILE}"))
-
-
-def test_the_doctor_asks_for_a_full_stop_beside_the_first_release(tmp_path: Path) -> None:
-    cluster, first = Cluster(tmp_path, 3), environment_of(FIRST, tmp_path)
-    drop_memory_limits(tmp_path)
-    for store in cluster.stores:
-        store.child.environment = first
-    with cluster:
-        cluster.kill(1)
-        cluster.store(1).child.environment = {}
-        cluster.restart(1)
-        assert wait_until(lambda: "needs a full stop" in str(next(examine(None, None, cluster.pd_address))), HANG_S)
 
 
 def test_the_former_version_is_refused_on_a_newer_directory(tmp_path: Path) -> None:

@@ -27,8 +27,7 @@ class Load:
     use all CPU time, and the quick kinds would take it from the transfers, which need several attempts.
     """
 
-    def __init__(self, address, former, version, *, with_database=False, with_tables=False):
-        """``with_database``: both versions also use ttls, watches and a Lock. ``with_tables``: and a table."""
+    def __init__(self, address, former, version):
         self._open = contextlib.ExitStack()
         self.db = flaredb.open(address, timeout=HANG_S)
         self._raw = Client(address, options=ClientOptions(timeout_ms=60_000, idempotent=True))
@@ -50,9 +49,7 @@ class Load:
             "also hot": lambda: self.db.increment(b"hot"),
             "sums": self._check_sum,
         }
-        shared = database_works(address, self._open) if with_database else {}
-        if with_tables:
-            shared |= table_works(address, self._open)
+        shared = database_works(address, self._open) | table_works(address, self._open)
         self._former_outcomes = {name: SimpleQueue() for name in ("transfer", *shared)}
         calls = {name: partial(outcome_of, work) for name, work in (works | shared).items()}
         calls |= {f"former {name}": partial(self._ask_former, name) for name in self._former_outcomes}

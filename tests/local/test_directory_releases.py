@@ -1,20 +1,18 @@
-"""Programs of a release and of today share a directory, whichever has started its servers."""
+"""Programs of the last release and of today share a directory, whichever has started its servers. Older ones do not."""
 
 from __future__ import annotations
 
 import contextlib
-import shutil
 import sys
 
 import pytest
 
-from flaredb.client.directory import use
-from flaredb.errors import ClusterChangedError, ConfigError, ConnectionError
+from flaredb.errors import ConfigError
 from flaredb.local.waiting import wait_until
-from tests.integration.test_upgrade import RELEASES, environment_of
 from tests.local.directories import USER, ask, kill_servers, no_servers, opened, running, servers_of, wrapped_python
 from tests.marks import nightly_after
 from tests.patience import HANG_S
+from tests.releases.commits import LAST, environment_of
 
 pytestmark = [
     pytest.mark.process,
@@ -23,15 +21,15 @@ pytestmark = [
 ]
 
 
-@pytest.fixture(params=nightly_after(1, reversed(RELEASES)))
-def release(request):
-    return request.param
+@pytest.fixture
+def release():
+    return LAST
 
 
 @pytest.fixture
 def former(release, tmp_path_factory):
     """The directory that has the package of the release."""
-    return environment_of(RELEASES[release], tmp_path_factory.mktemp("release"))["PYTHONPATH"]
+    return environment_of(release, tmp_path_factory.mktemp("release"))["PYTHONPATH"]
 
 
 def former_user(former, shop, timeout_s=120):
@@ -85,29 +83,20 @@ def test_each_launches_the_servers_of_the_other(release, former, shop, tmp_path,
         assert (db.increment(b"n"), version_of_servers(shop)) == (2, release)
 
 
-@pytest.mark.parametrize("release", ["0.3.0"])
-def test_servers_of_0_3_whose_files_change(former, shop, monkeypatch):
-    monkeypatch.setattr(use, "NOTICE_S", 0)
+@pytest.mark.parametrize("release", nightly_after(1, ["0.10.0", "0.3.0"]))
+def test_older_servers_are_refused_and_go_on(release, former, shop):
     with former_user(former, shop) as old:
         assert ask(old) == "1"
-        with opened(shop) as db:
-            db.get(b"n")
-            shop.rename(moved := shop.with_name("moved"))
-            with pytest.raises(ClusterChangedError):
-                db.increment(b"n")
-        shutil.rmtree(moved / "certs")
-        with pytest.raises(ConfigError, match=r"certificates .* were removed.*close it in all programs"):
-            opened(moved)
-        shutil.rmtree(moved / "run")
-        with pytest.raises(ConnectionError, match=r"another process uses pd/.*close the database in all programs"):
-            opened(moved)
+        with pytest.raises(ConfigError, match=rf"run FlareDB {release}, which is too old: close it in all programs"):
+            opened(shop)
         assert ask(old) == "2"
+    assert no_servers(shop)
+    with opened(shop) as db:
+        assert db.increment(b"n") == 3
 
 
-@pytest.mark.parametrize("release", ["0.3.0"])
-def test_a_program_of_0_3_learns_that_its_directory_has_moved(former, shop):
-    with opened(shop), former_user(former, shop, timeout_s=20) as old:
-        assert ask(old) == "1"
-        shop.rename(moved := shop.with_name("moved"))
-        assert no_servers(moved)
-        assert "moved or deleted" in ask(old)
+@pytest.mark.parametrize("release", nightly_after(1, ["0.9.0", "0.3.0"]))
+def test_an_older_program_is_refused(former, shop):
+    with opened(shop) as db, former_user(former, shop) as old:
+        assert "this client runs a release before FlareDB" in ask(old)
+        assert db.increment(b"n") == 1

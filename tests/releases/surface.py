@@ -1,7 +1,6 @@
-"""Prints the public surface of the FlareDB on the path, of whichever release, as JSON: name -> list.
+"""Prints the public surface of the FlareDB on the path as JSON: name -> list. test_surface.py compares two of them.
 
-The order of a list counts, unless its name ends in " *". test_surface.py compares it with the recorded releases.
-To record a release: python tests/releases/surface.py > tests/releases/recorded/VERSION.json
+The order of a list counts, unless its name ends in " *". With --documented, only what the user docs show is printed.
 """
 
 import contextlib
@@ -25,8 +24,11 @@ import msgspec
 
 import flaredb
 from flaredb.cli.main import cli, main
+from flaredb.client.options import ConnectOptions
+from flaredb.local.ports import PortPicker
+from flaredb.server.settings.settings import PdSettings, StoreSettings
 
-MODULES = ["", ".aio", ".errors", ".testing", ".recipes", ".codecs", ".tuples", ".raft", ".pytest_plugin"]
+MODULES = ["", ".aio", ".errors", ".testing", ".recipes", ".codecs", ".tuples", ".pytest_plugin"]
 MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentelemetry"]
 PROTOCOLS = re.compile(r"__(a?enter|a?exit|a?iter|a?next|(get|set|del)item|contains|call|len|bool)__")
 COMMANDS = [
@@ -37,10 +39,7 @@ COMMANDS = [
     "top --once",
 ]
 START_S = 300
-FIRST_ERRORS = re.compile(
-    "(Busy|Client|Closed|Config|Conflict|Connection|DiskFull|FlareDB|Limit|RequestRefused|Timeout|Undetermined)Error"
-)
-"""Releases describe these in the package itself. What else it takes from a public module is described there."""
+USER_DOCS = ["README.md", "docs/*.md", "docs/reference/*.md", "docs/examples/*.py"]
 
 SERVE = """
 import os
@@ -56,17 +55,9 @@ main()
 """
 
 
-def first_module(*names):
-    """Internal modules have moved between releases."""
-    for name in names:
-        with contextlib.suppress(ModuleNotFoundError):
-            return importlib.import_module(name)
-    return None
-
-
 def python_names():
     seen = set()
-    for module in filter(None, (first_module("flaredb" + name) for name in MODULES)):
+    for module in (importlib.import_module("flaredb" + name) for name in MODULES):
         own = [name for name, value in vars(module).items() if getattr(value, "__module__", "") == module.__name__]
         for name in dict.fromkeys([*getattr(module, "__all__", ()), *getattr(module, "_HOMES", ())]) or own:
             if name.startswith("_"):
@@ -74,8 +65,8 @@ def python_names():
             path, value = f"python {module.__name__}.{name}", getattr(module, name)
             yield path, []
             home = getattr(module, "_HOMES", {}).get(name, "flaredb.client")
-            if home.removeprefix("flaredb") in MODULES and not FIRST_ERRORS.fullmatch(name):
-                continue
+            if home.removeprefix("flaredb") in MODULES:
+                continue  # it is described there
             if callable(value) and id(value) not in seen:
                 seen.add(id(value))
                 yield from members(path, value) if inspect.isclass(value) else signature(path, value)
@@ -103,7 +94,7 @@ def signature(path, function):
         yield path, [name for each, name in names.items() if each.kind <= each.POSITIONAL_OR_KEYWORD]
         named = [name for each, name in names.items() if each.kind == each.KEYWORD_ONLY]
         if any("Unpack[ConnectOptions]" in str(each.annotation) for each in found):
-            named += [f"{name}=" for name in first_module("flaredb.client.options").ConnectOptions.__annotations__]
+            named += [f"{name}=" for name in ConnectOptions.__annotations__]
         if named:
             yield f"{path} *", sorted(named)
 
@@ -167,11 +158,10 @@ def outputs(address):
 
 def served(directory):
     """Routes, metrics and outputs of a running PD and store."""
-    picker = first_module("flaredb.local.ports", "flaredb.cli.ports").PortPicker()
+    picker = PortPicker()
     pd, members, store, peers, status = (f"127.0.0.1:{picker.pick()}" for _ in range(5))
     commands = {
-        "pd": f"--client-urls http://{pd}"
-        + f" --peer-urls http://{members}" * ("--peer-urls" in printed(["pd", "-h"])),
+        "pd": f"--client-urls http://{pd} --peer-urls http://{members}",
         "server": f"--pd-endpoints {pd} --addr {store} --peer-addr {peers} --status-addr {status}",
     }
     with contextlib.ExitStack() as running:
@@ -183,8 +173,9 @@ def served(directory):
         while '"leader_count": 1' not in printed(["ctl", "store", "--pd", pd, "-o", "json"]):
             assert time.monotonic() < end_s, "the cluster did not start"
             threading.Event().wait(0.2)
-        with flaredb.connect(pd, timeout=START_S) as db:
-            db.put(b"k", b"v", idempotent=True)
+        for connect in (flaredb.connect, flaredb.open):
+            with connect(pd, timeout=START_S) as db:
+                db.put(b"k", b"v", idempotent=True)
         yield from outputs(pd)
         for name, address in (("pd", pd), ("server", status)):
             direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -197,15 +188,38 @@ def served(directory):
 
 
 def surface():
-    home = first_module("flaredb.server.settings.settings", "flaredb.server.settings")
     yield from python_names()
     yield from flags("command flaredb", cli)
-    yield from settings("setting of server ", home.StoreSettings)
-    yield from settings("setting of pd ", home.PdSettings)
+    yield from settings("setting of server ", StoreSettings)
+    yield from settings("setting of pd ", PdSettings)
     with tempfile.TemporaryDirectory() as directory:
         yield from served(Path(directory))
 
 
+def documented(found):
+    """Without the names and optional arguments that no user page of this FlareDB's checkout has.
+
+    A word counts wherever it stands, so this errs towards keeping. The outputs of commands are kept whole.
+    """
+    root = Path(flaredb.__file__).parents[2]
+    text = "\n".join(file.read_text() for pattern in USER_DOCS for file in root.glob(pattern))
+    words = {*re.findall(r"\w+", text), *re.findall(r"[\w-]+", text), *"".join(MODULES).split(".")}
+
+    def is_shown(name):
+        kind, *parts = name.removesuffix(" *").split()
+        if kind == "route":
+            return re.search(re.escape(parts[-1].removeprefix("/pd/api/v1")).replace(r"\{\}", r"[^/\s]+"), text)
+        named = {"python": parts[0].split("."), "command": parts, "setting": parts[-1].split("."), "metric": parts[-1:]}
+        return all(word in words or PROTOCOLS.fullmatch(word) for word in named.get(kind, ()))
+
+    for name, items in found:
+        if name.startswith(("python", "command")) and name.endswith(" *"):
+            items = [item for item in items if not item.endswith("=") or item[:-1].split()[0] in words]
+        if is_shown(name):
+            yield name, items
+
+
 if __name__ == "__main__":
-    lines = [f"{json.dumps(name)}: {json.dumps(items)}" for name, items in sorted(dict(surface()).items())]
+    found = documented(surface()) if "--documented" in sys.argv else surface()
+    lines = [f"{json.dumps(name)}: {json.dumps(items)}" for name, items in sorted(dict(found).items())]
     print("{\n" + ",\n".join(lines) + "\n}")

@@ -6,6 +6,7 @@ import math
 import re
 import shutil
 import tarfile
+from pathlib import Path
 
 import pytest
 
@@ -19,7 +20,7 @@ from flaredb.local.supervisor import is_removed
 from flaredb.local.waiting import wait_until
 from flaredb.recipes import Queue
 from flaredb.security import certificates
-from flaredb.server.data_format import check_format
+from flaredb.server.data_format import FORMAT, check_format
 from flaredb.server.store.pd_members import members_in
 from flaredb.status.pd_http import Pd
 from flaredb.store.offline import read_replicas
@@ -30,7 +31,8 @@ from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
 from tests.marks import nightly_after
 from tests.patience import HANG_S
-from tests.releases import database, machines, modelled, sampled, versioned
+from tests.releases import claims, database, machines, modelled, sampled, versioned
+from tests.releases.commits import RELEASES
 from tests.releases.record import (
     BEFORE_ROWS,
     COMMITTED,
@@ -41,28 +43,34 @@ from tests.releases.record import (
     serving,
     sets_barrier,
 )
-from tests.releases.test_surface import HERE, RECORDED
 
 pytestmark = pytest.mark.process
 
-WITH_DATABASE = [release for release in RECORDED if "python flaredb.open" in RECORDED[release]]
-WITH_TABLES = [release for release in RECORDED if "python flaredb.Table" in RECORDED[release]]
-"""From 0.4 on, which also has range locks, range tombstones, policies and the continuous backup."""
-WITH_VERSIONS = [release for release in RECORDED if "python flaredb.Database.tables" in RECORDED[release]]
-"""From 0.5 on, which also has leases, fragments of tombstones, range deletes in the log, and owners of backups."""
-WITH_CONTRACTS = [release for release in RECORDED if "python flaredb.Table.roll_back" in RECORDED[release]]
-"""From 0.6 on, whose definitions of tables record what each upgrade changes."""
-WITH_PLACEMENT = [release for release in RECORDED if "command flaredb ctl machine drain" in RECORDED[release]]
-"""From 0.7 on, whose PD stores loads, orders, ended operators and drains."""
-WITH_MACHINES = WITH_PLACEMENT[1:]
-"""From 0.8 on, which has the files PD_MEMBERS and REMOVED, and host labels with an address."""
-WITH_SAMPLES = WITH_PLACEMENT[2:]
-"""From 0.9 on, whose stores have byte samples."""
+RECORDED = Path(__file__).parent / "recorded"
+
+
+def since(first):
+    return [*RELEASES][[*RELEASES].index(first) :]
+
+
+WITH_DATABASE = since("0.3.0")
+WITH_TABLES = since("0.4.0")
+"""It also has range locks, range tombstones, policies and the continuous backup."""
+WITH_VERSIONS = since("0.5.0")
+"""It also has leases, fragments of tombstones, range deletes in the log, and owners of backups."""
+WITH_CONTRACTS = since("0.6.0")
+"""Its definitions of tables record what each upgrade changes."""
+WITH_PLACEMENT = since("0.7.0")
+"""Its PD stores loads, orders, ended operators and drains."""
+WITH_MACHINES = since("0.8.0")
+"""It has the files PD_MEMBERS and REMOVED, and host labels with an address."""
+WITH_SAMPLES = since("0.9.0")
+WITH_RECEIPTS = since("0.11.0")
 NEWEST_IN_CI = nightly_after(1, reversed(WITH_DATABASE))
 
 
 def unpack(name, directory):
-    with tarfile.open(HERE / "recorded" / f"{name}.tar.xz") as archive:
+    with tarfile.open(RECORDED / f"{name}.tar.xz") as archive:
         archive.extractall(directory, filter="data")
     return directory
 
@@ -108,8 +116,13 @@ def check_cluster(release, address, *, has_history=True):
             check_database(release, db, has_history=has_history)
 
 
+def test_the_archives_are_those_of_all_releases():
+    assert {file.name.removesuffix(".tar.xz").partition("-")[0] for file in RECORDED.glob("0*")} == {*RELEASES}
+    assert len(RELEASES) >= 11
+
+
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", RECORDED)
+@pytest.mark.parametrize("release", RELEASES)
 def test_the_demo_of_a_release_goes_on(tmp_path, release):
     with demo(tmp_path, "--data-dir", str(unpack_demo(release, tmp_path / "data"))) as (_, facts):
         check_cluster(release, facts["pd"])
@@ -302,6 +315,13 @@ def test_the_members_removals_and_host_labels_of_a_release_are_kept(tmp_path, re
     assert (clone / "store-2" / "REMOVED").stat().st_mtime_ns == marked_ns, "the removed store was not started"
 
 
+@pytest.mark.parametrize("release", WITH_RECEIPTS)
+def test_the_claims_of_a_release_hold(tmp_path, release):
+    assert claims.count_receipts(unpack(f"{release}-claims", tmp_path) / "store")
+    with flaredb.open(tmp_path, timeout=HANG_S) as db:
+        claims.check(db)
+
+
 def test_a_store_of_format_3_goes_on(tmp_path):
     """PD and one store, whose directory got the format by these values. They expire after 50 years or 1 ms."""
     unpack("format-3", tmp_path)
@@ -309,7 +329,7 @@ def test_a_store_of_format_3_goes_on(tmp_path):
         assert dict(db.scan()) == {b"lasting": b"1", b"long": b"long" * 100, b"plain": b"2"}
         assert all(0 < db.ttl(key) < 50 * 365 * 86_400 for key in (b"lasting", b"long"))
         assert db.ttl(b"plain") == math.inf
-    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 3]
+    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [FORMAT] * 2
 
 
 def test_a_store_of_format_4_goes_on(tmp_path):
@@ -325,7 +345,7 @@ def test_a_store_of_format_4_goes_on(tmp_path):
         assert dict(db.scan()) == {b"a/gone": b"1", b"a/told": b"1", b"gone/2": b"new", **kept}
         db.put_many({b"shut/1": b"new", b"told/1": b"new"})
         assert db.get_many([b"shut/1", b"told/1", b"told/2"]) == [b"new", b"new", None]
-    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [2, 5]
+    assert [check_format(tmp_path / name) for name in ("pd", "store-1")] == [FORMAT] * 2
 
 
 def test_a_store_of_format_5_goes_on(tmp_path):

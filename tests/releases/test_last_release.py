@@ -7,8 +7,8 @@ import tomllib
 
 import pytest
 
-from tests.integration.test_upgrade import RELEASES
 from tests.patience import HANG_S
+from tests.releases.commits import RELEASES
 from tests.tidy.sources import ROOT
 
 PLAN, SCRIPT = "tests/releases/last_release.toml", "scripts/run_last_release.py"

@@ -1,25 +1,25 @@
-"""A program written against a release keeps working: nothing public is removed, reordered or newly required."""
+"""A program that follows the user docs of the last release keeps working, except where breaks.toml says otherwise."""
 
 import json
+import re
 import subprocess
 import sys
+import tomllib
 from dataclasses import replace
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
 
 import flaredb
 from flaredb.client.options import client_options
-from flaredb.pd.cluster.version import parse_version
+from flaredb.model.releases import OLDEST_RELEASE, version_numbers
+from tests.releases.commits import LAST
 from tests.tidy.sources import ROOT
 
 HERE = Path(__file__).parent
-FILES = sorted((HERE / "recorded").glob("*.json"), key=lambda file: parse_version(file.stem))
-RECORDED = {file.stem: json.loads(file.read_text()) for file in FILES}
-"""The oldest release comes first."""
-
-CONTRADICTED = {"0.1.0": {"columns of ctl member", "python flaredb.raft.Config", "python flaredb.ClientOptions"}}
-"""Version 0.2 has other positions here, and wins (older-upgrades.md). ClientOptions tells the two apart by type."""
+RECORDED = json.loads((HERE / "recorded" / "surface.json").read_text())
+INTENDED = tomllib.loads((HERE / "breaks.toml").read_text()).get("break", [])
 
 
 def breaks(before, now):
@@ -54,27 +54,42 @@ def test_what_counts_as_a_break(now, is_broken):
 
 
 @pytest.mark.process
-def test_the_surface_of_every_release_is_kept():
-    ran = subprocess.run([sys.executable, HERE / "surface.py"], capture_output=True, text=True, check=False)
+def test_what_the_last_release_documents_is_kept_or_listed():
+    ran = subprocess.run([sys.executable, "-P", HERE / "surface.py"], capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stderr
     now = json.loads(ran.stdout)
-    for release, before in RECORDED.items():
-        broken = breaks(before, now) ^ CONTRADICTED.get(release, set())
-        assert not {name: (before.get(name), now.get(name)) for name in broken}, f"since {release}"
+    broken, patterns = breaks(RECORDED, now), [name for each in INTENDED for name in each.get("names", ())]
+    unlisted = {name for name in broken if not any(fnmatchcase(name, pattern) for pattern in patterns)}
+    assert not {name: (RECORDED.get(name), now.get(name)) for name in unlisted}, "keep these, or list them"
+    assert not [at for at in patterns if not any(fnmatchcase(name, at) for name in broken)], "these break nothing"
 
 
-def test_every_release_has_a_number_of_its_own():
+def test_the_changelog_has_the_step_of_each_intended_break_and_no_other():
+    section = (ROOT / "CHANGELOG.md").read_text().split("\n## ")[1]
+    assert section.startswith(flaredb.__version__)
+    table = section.partition("\n### Upgrade steps\n")[2].partition("\n#")[0]
+    rows = [re.split(r" (?<!\\)\| ", line.strip("| ")) for line in table.splitlines() if line.startswith("| ")][1:]
+    assert sorted(row[0] for row in rows) == sorted(each["what"] for each in INTENDED)
+    assert all(len(row) == 3 and all(row) for row in rows), "a row says what is different, and what to do"
+
+
+def test_the_record_has_documented_names_of_every_kind_and_no_internal_ones():
+    assert {name.split()[0] for name in RECORDED} == {
+        "python",
+        "command",
+        "setting",
+        "route",
+        "metric",
+        "columns",
+        "json",
+    }
+    assert not [name for name in RECORDED if name.startswith("python flaredb.raft")]
+
+
+def test_this_release_has_a_number_of_its_own_and_serves_only_the_last():
     assert f'version = "{flaredb.__version__}"' in (ROOT / "pyproject.toml").read_text()
-    assert flaredb.__version__ not in RECORDED, "that version is released: raise the number"
-
-
-@pytest.mark.parametrize("release", RECORDED)
-def test_options_by_the_positions_of_each_release(release):
-    names = [name.rstrip("=") for name in RECORDED[release]["python flaredb.ClientOptions"]]
-    usual = flaredb.ClientOptions()
-    values = {name: 100 + at for at, name in enumerate(names) if type(getattr(usual, name)) is int}
-    wanted = replace(usual, **values)
-    assert flaredb.ClientOptions(*(getattr(wanted, name) for name in names)) == wanted
+    assert version_numbers(flaredb.__version__) > version_numbers(LAST), "that version is released: raise the number"
+    assert LAST.startswith(f"{OLDEST_RELEASE}."), "delete the gates of the release before, and raise OLDEST_RELEASE"
 
 
 def test_options_without_endpoints_leave_the_cluster_to_the_environment(monkeypatch):
