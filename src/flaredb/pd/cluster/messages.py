@@ -88,6 +88,7 @@ class Bootstrap:
 
     store: StoreMeta
     region: Region
+    process: StoreProcess = NO_PROCESS
 
 
 @dataclass(frozen=True, slots=True)

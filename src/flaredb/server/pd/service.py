@@ -188,8 +188,10 @@ class PdService:
     async def _is_bootstrapped(self, _: Any, _stream: Stream) -> Any:
         return pdpb_pb2.IsBootstrappedResponse(bootstrapped=await self._loop.call(m.IsBootstrapped()))
 
-    async def _bootstrap(self, request: pdpb_pb2.BootstrapRequest, _stream: Stream) -> Any:
-        call = m.Bootstrap(store_from_pb(request.store), region_from_pb(request.region))
+    async def _bootstrap(self, request: pdpb_pb2.BootstrapRequest, stream: Stream) -> Any:
+        call = m.Bootstrap(
+            store_from_pb(request.store), region_from_pb(request.region), process_of(stream.head.metadata)
+        )
         await self._loop.call(call)
         return pdpb_pb2.BootstrapResponse()
 
