@@ -11,7 +11,6 @@ import json
 import math
 import shutil
 import sys
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -92,14 +91,8 @@ def test_a_backup_without_such_values_keeps_the_first_format(shop, db, tmp_path)
     assert (manifest.format, manifest.rows) == (1, 1)
 
 
-def test_the_second_format_is_restored_unless_a_store_is_old(shop, db, tmp_path, monkeypatch):
-    async def old_stores(self, true=PdClient.get_all_stores, **how):
-        return [replace(store, version="6.5.0") for store in await true(self, **how)]
-
+def test_the_second_format_is_restored(shop, db, tmp_path):
     place = shutil.copytree(FIXTURE, tmp_path / "old")
-    with monkeypatch.context() as patched:
-        patched.setattr(PdClient, "get_all_stores", old_stores)
-        assert "upgrade all stores" in shop.backup("restore", place, code=1)
     shop.backup("restore", place)
     assert dict(db.scan()) == PAIRS
     assert CENTURY_S / 2 < db.ttl(b"order/long") < CENTURY_S * 1.5

@@ -65,9 +65,9 @@ class Scene(ThreadHost):
             self.record, self.is_behind = LogRecord(), False
         return is_behind
 
-    def start(self, pace=PACE, with_ranges=True):
+    def start(self, pace=PACE):
         client = self.cluster.aio_connect()
-        self.follower = Follower(txn_core(client._core), self.place, self, pace, with_ranges, self.fork_if_behind)
+        self.follower = Follower(txn_core(client._core), self.place, self, pace, self.fork_if_behind)
         run = client._run(self.follower.run())
         self.followers.append((client, asyncio.ensure_future(run)))
 
@@ -96,10 +96,10 @@ class Scene(ThreadHost):
 
 
 @asynccontextmanager
-async def following(cluster, path, pace=PACE, with_ranges=True):
+async def following(cluster, path, pace=PACE):
     async with aio.open(cluster.url, timeout=HANG_S) as db:
         scene = Scene(cluster, db, path)
-        scene.start(pace, with_ranges)
+        scene.start(pace)
         try:
             await scene.saved()
             yield scene, db
@@ -132,16 +132,6 @@ async def test_a_range_delete_over_several_regions_is_one_record(tmp_path, count
             window = await scene.saved()
     assert [each[2:] for each in all_ranges(scene.place, window)] == [(b"o/", b"p0")]
     assert len(all_changes(scene.place, window)) == count + 1
-
-
-async def test_without_ranges_a_large_range_delete_is_one_segment_of_small_files(cluster, tmp_path):
-    keys = [b"%b/%04d" % (first, number) for first in (b"f", b"g") for number in range(1_500)]
-    async with following(cluster, tmp_path, with_ranges=False) as (scene, db):
-        await db.put_many(dict.fromkeys(keys, b"x"))
-        await db.delete_range(b"f/", b"g0")
-        assert await scene.logged() == [(key, value) for value in (b"x", None) for key in keys]
-    assert [segment.changes for segment in list_segments(scene.place) if segment.changes] == [3_000, 3_000]
-    assert len([*tmp_path.glob("log/*/pieces/*")]) >= 6
 
 
 @pytest.mark.parametrize("idle_regions", [1, 150])

@@ -141,7 +141,7 @@ def test_list_show_and_verify_tell_of_both(storage, tmp_path):
 def test_a_writer_is_behind_if_its_branch_has_what_pd_does_not_know(storage, known, is_behind):
     add_base(storage, ts(2))
     add_later(storage, "8-1", 0)
-    assert ForkCheck(storage).is_behind(BackupWriter(7, **{"branch": 0, **known})) == is_behind
+    assert ForkCheck(storage).is_behind(BackupWriter(7, **known)) == is_behind
 
 
 def test_archived_backups_stop_neither_backups_nor_restores():

@@ -1,6 +1,5 @@
 """The files of a continuous backup: windows, damage, joining and pruning."""
 
-import json
 from pathlib import Path
 
 import pytest
@@ -57,12 +56,6 @@ def test_only_a_file_with_ranges_has_the_second_format(storage):
         assert storage.get(segment.name)[:33] == first.get(segment.name)[:33], "the format and the data's checksum"
     write_segment(storage, segment, [], ranges=[(segment.until, 1, b"a", b"b")])
     assert storage.get(segment.name)[0] == 2
-
-
-def test_older_versions_take_a_base_for_a_backup_of_another_range_with_the_same_keys(storage):
-    stored = json.loads(storage.get(f"backups/{add_base(storage, ts(1)).id}.json").partition(b"\n")[2])
-    assert stored["start_key"] != ""
-    assert bytes.fromhex(stored["start_key"]) == b""
 
 
 def test_a_window_needs_a_base_of_its_log_and_ends_at_a_hole(storage):

@@ -23,10 +23,10 @@ from flaredb.errors import ConflictError, WatchLostError
 from flaredb.local.waiting import wait_until
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.timestamps import LOGICAL_BITS, Offset
-from flaredb.rpc.admin import CommandRefused, RefusedForNow, StoreAdmin
+from flaredb.rpc.admin import RefusedForNow, StoreAdmin
 from flaredb.rpc.pd import PdClient
 from flaredb.testing import Cluster
-from flaredb.wire.admin import NO_COMMAND, WriteFamilies
+from flaredb.wire.admin import WriteFamilies
 from tests.backup.shop import CENTURY_S, LONG, ORDERS, OTHERS, RAW, SPLIT_KEYS, die, fill
 from tests.cli.rig import run
 from tests.marks import quick_first
@@ -108,14 +108,7 @@ def rewrite(place, **fields):
     write_manifest(storage, replace(find_backup(storage, ""), **fields))
 
 
-@pytest.mark.parametrize("has_old_stores", [False, True])
-def test_a_backup_of_the_last_release(shop, old, monkeypatch, has_old_stores):
-    async def call(self, command, _timeout_s=None, true=StoreAdmin.call):
-        if has_old_stores and isinstance(command, WriteFamilies):
-            raise CommandRefused(NO_COMMAND)
-        return await true(self, command)
-
-    monkeypatch.setattr(StoreAdmin, "call", call)
+def test_a_backup_of_0_2(shop, old):
     assert "left out 1 that had expired" in shop.backup("restore", old / "all", *PREFIX)
     assert shop.committed() == ORDERS
     shop.backup("restore", old / "all", "--replace")

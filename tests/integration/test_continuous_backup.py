@@ -6,7 +6,6 @@ import sys
 
 import pytest
 
-from flaredb import open as open_database
 from flaredb.backup.manifest import backup_ids
 from flaredb.backup.storage import open_storage
 from flaredb.backup.windows import find_windows
@@ -14,11 +13,9 @@ from flaredb.client.database.sync_database import Database
 from flaredb.local.waiting import wait_until
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
-from tests.backup.logs import all_changes, all_ranges
+from tests.backup.logs import all_changes
 from tests.cli.rig import run
-from tests.integration.cluster import Cluster as Processes
 from tests.integration.test_backup import damage, flaredb
-from tests.integration.test_upgrade import RELEASES, environment_of
 from tests.patience import HANG_S
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
@@ -68,47 +65,6 @@ def test_it_goes_on_through_a_failover_and_takes_a_base_after_a_restore(tmp_path
         assert wait_until(lambda: not followers(place), HANG_S)
         damage(next(file for file in tmp_path.glob("backups/log/*/0*") if not file.name.endswith("-0")))
         assert "continuous backup is damaged" in flaredb(cluster, "backup", "verify", place, code=65)
-
-
-def test_ranges_are_stored_only_once_every_process_is_upgraded(tmp_path):
-    place = tmp_path / "backups"
-    storage, former = open_storage(str(place)), environment_of(RELEASES["0.4.0"], tmp_path)
-    cluster = Processes(tmp_path, 1, pds=3)
-
-    def restart(member, environment):
-        member.kill()
-        member.environment = environment
-        member.start()
-        member.wait_ready(HANG_S)
-
-    def stores_a_range():
-        db.put_many({b"log/%d" % number: b"v" for number in range(300)})
-        db.delete_range(prefix=b"log/")
-        with db.snapshot() as snapshot:
-            snapshot.get(b"any")
-        assert wait_until(lambda: any(each.until >= snapshot.ts for each in find_windows(storage)), HANG_S)
-        return bool(all_ranges(storage, find_windows(storage)[-1]))
-
-    cluster.stores[0].child.environment = former
-    with cluster, open_database(f"flaredb://{cluster.pd_address}", timeout=HANG_S) as db:
-        for setting in (("backup-window", "1h"), ("backup-place", str(place))):
-            assert run("ctl", "--pd", cluster.pd_address, "config", "set", *setting).code == 0
-        assert wait_until(lambda: find_windows(storage), HANG_S)
-        assert not stores_a_range()
-        member = next(each for each in cluster.pds if each is not cluster.pd_leader())
-        restart(member, former)
-        db.put(b"kept", b"1")
-        cluster.stop_store(1)
-        cluster.stores[0].child.environment = {}
-        cluster.restart(1)
-        assert not stores_a_range()
-        restart(member, {})
-        assert wait_until(stores_a_range, HANG_S)
-        assert len(find_windows(storage)) == 1
-        assert (
-            run("backup", "restore", str(place), "--as-of", "latest", "--replace", "--pd", cluster.pd_address).code == 0
-        )
-        assert dict(db.scan()) == {b"kept": b"1"}
 
 
 def test_a_place_that_is_missing_or_fails_is_named(tmp_path):

@@ -1,4 +1,4 @@
-"""What the rows of a backup mean to users, and to older versions."""
+"""What the rows of a backup mean to users."""
 
 from __future__ import annotations
 
@@ -14,5 +14,5 @@ def is_key(cf: int, value: bytes, ts: int) -> bool:
 
 
 def has_expiring_versions(cf: int, rows: Iterable[tuple[bytes, bytes]]) -> bool:
-    """Whether rows of a transactional column family have a value that expires, which FlareDB 0.2 would misread."""
+    """Whether rows of a transactional column family have a value that expires."""
     return any(is_expiring_row(cf, key, value) for key, value in rows)

@@ -64,7 +64,7 @@ class ForkCheck:
         if any(each.log == now.log and each.until > now.claimed_ts for each in segments):
             return True
         forgotten_ts = min(now.claims) if len(now.claims) >= CLAIMS_MAX else 0
-        return now.branch is not None and any(
+        return any(
             (each.cluster_id, each.branch) == (now.cluster_id, now.branch)
             and each.timestamp > forgotten_ts
             and each.timestamp not in now.claims

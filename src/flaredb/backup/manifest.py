@@ -31,15 +31,14 @@ from flaredb.wire.snapshots import Rows, decode_chunk
 
 FORMAT = 1
 FORMAT_EXPIRING = 2
-"""Of a backup with transactional values that expire. Others keep the first format, which FlareDB 0.2 reads."""
+"""Of a backup with transactional values that expire. Others have the first format."""
 
 MANIFESTS = "backups/"
 CHUNKS = "chunks/"
 RUNNING = "running/"
 
 _START_OF_BASE = " "
-"""Another spelling of the empty key. FlareDB 0.3 restores such a backup, but its pruning takes it for one of another
-range, and so leaves the bases of a log alone."""
+"""How releases 0.4 to 0.11 have stored the empty start key of a log's base."""
 
 SAMPLE_BYTES = 32 * 1024
 INCOMPRESSIBLE = 0.95
@@ -170,7 +169,7 @@ class Manifest(msgspec.Struct, frozen=True):
     """It was made only because that log needed a base, so it does not count among the backups to keep."""
 
     branch: int | None = None
-    """See histories.py. None: the program or PD was older than 0.6, so PD has not noted this backup."""
+    """See histories.py. None in a backup from before 0.6, which PD has not noted."""
 
     ancestors: tuple[Ancestor, ...] = ()
     """See succession.py."""
@@ -202,8 +201,6 @@ def new_id(now_s: float | None = None) -> str:
 
 def write_manifest(storage: Storage, manifest: Manifest) -> None:
     """Write the manifest. From then on the backup exists. Errors: StorageError."""
-    if manifest.log:
-        manifest = msgspec.structs.replace(manifest, start_key=_START_OF_BASE)
     body = json.dumps(msgspec.to_builtins(manifest), indent=1).encode()
     storage.put(f"{MANIFESTS}{manifest.id}.json", hashlib.sha256(body).hexdigest().encode() + b"\n" + body)
 

@@ -3,7 +3,7 @@
 Each side writes its marker first and then lists the others, so at least one of two sees the other. Pruning that sees a
 backup deletes no chunk. A backup that sees pruning uses none of the chunks which that marker names.
 
-Pruning of every release deletes a marker whose name is RUNNING_S_MAX old. So that of a backup or restore is dated back,
+Pruning deletes a marker whose name is RUNNING_S_MAX old. So that of a backup or restore is dated back,
 and is written anew while its process lives: it outlasts that by LEASE_S at most.
 """
 
@@ -21,7 +21,6 @@ from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.model.restores import Restore
 
 PRUNING = f"{RUNNING}0-prune-"
-"""Sorts below all ids, so that version 0.2 does not take it for a backup."""
 
 RUNNING_S_MAX = 7 * 86_400
 LEASE_S = 3_600

@@ -24,7 +24,7 @@ from flaredb.txn.commits import DeletedRange
 LOGS = "log/"
 LOG_FORMAT = 2
 KEYS_FORMAT = 1
-"""That of a file without range deletes, which 0.4 reads too."""
+"""That of a file without range deletes."""
 
 Change = tuple[int, int, bytes, bytes | None, int]
 """(commit_ts, start_ts, key, value or None for a delete, the timestamps' millisecond at which it expires or 0)."""

@@ -67,7 +67,7 @@ def _ancestors(storage: Storage, backups: dict[History, list[Manifest]]) -> Iter
     """What the histories continue of each other, by the last backup of each, if possible one of all data."""
     matches = filter(None, map(_ACKNOWLEDGEMENT.fullmatch, storage.names(ACKNOWLEDGED)))
     acknowledged = dict(sorted((History(int(each[1]), int(each[2])), int(each[3])) for each in matches))
-    # A release before 0.7 names no ancestors. But its restore has left a gap that begins right after the source.
+    # Backups from before 0.7 name no ancestors. But a restore has left a gap that begins right after the source.
     by_gap = {each.versions_until + 1: each for own in backups.values() for each in own if each.versions_until}
     for history, own in backups.items():
         last = max(own, key=lambda each: (not each.start_key + each.end_key, each.timestamp))

@@ -30,7 +30,7 @@ from flaredb.backup.windows import base_of, unbroken
 
 READ_AT_ONCE = 4
 DELETES_PER_POLL = 100
-"""Pruning looks for new backups this often, because those of version 0.2 do not read its marker."""
+"""Pruning reads the markers again this often, because a process with a wrong clock may have deleted its own."""
 
 
 def verify(storage: Storage, manifest: Manifest, on_chunk: Callable[[Chunk], None] = lambda _chunk: None) -> list[str]:

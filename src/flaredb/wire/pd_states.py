@@ -138,9 +138,9 @@ class BackupWriter(msgspec.Struct, frozen=True):
     """The oldest timestamp that the continuous backup must keep; 0: all."""
 
     is_copy: bool = False
-    branch: int | None = None
+    branch: int = 0
     claims: tuple[int, ...] = ()
-    """See TimelineRecord. Without a branch, backups are not compared with the claims."""
+    """See TimelineRecord."""
 
     acknowledged_ts: int = 0
     """0 unless the branch is a fork, and that is acknowledged."""

@@ -64,10 +64,10 @@ def create(
     own.fork_if_behind()
 
     def prune_before(count: int) -> list[str]:
-        source = History(cluster_id, own.branch or 0), low.hex(), high.hex()
+        source = History(cluster_id, own.branch), low.hex(), high.hex()
         return _prune_before(storage, source, writer.window_since, count)
 
-    restores = ask_members(session.pd, leader, lambda members: members.backups().restores) or ()
+    restores = ask_members(session.pd, leader, lambda members: members.backups().restores)
     gone: list[str] = []
     with Progress("backed up", "row") as progress:
 

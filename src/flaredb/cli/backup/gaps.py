@@ -1,4 +1,4 @@
-"""Reads and writes what PD knows of restores: version gaps from version 0.3 on, and unfinished ones from 0.5 on."""
+"""Reads and writes what PD knows of restores: those that are unfinished, and the version gaps that they have left."""
 
 from __future__ import annotations
 
@@ -18,22 +18,19 @@ RETRY_PAUSE_S = 0.5
 
 def read_gaps(pd: Pd, leader: str) -> list[VersionGap]:
     """Errors: PdUnreachable, PdRefused."""
-    return [VersionGap(*gap) for gap in ask_members(pd, leader, lambda members: members.get(PAGE)) or ()]
+    return [VersionGap(*gap) for gap in ask_members(pd, leader, lambda members: members.get(PAGE))]
 
 
-def set_gaps(pd: Pd, leader: str, start: bytes, end: bytes, gaps: list[VersionGap]) -> bool:
-    """Replace the gaps of a range. False if this PD keeps none. Errors: PdUnreachable, PdRefused."""
+def set_gaps(pd: Pd, leader: str, start: bytes, end: bytes, gaps: list[VersionGap]) -> None:
+    """Replace the gaps of a range. Errors: PdUnreachable, PdRefused."""
     body = {"start_key": start.hex(), "end_key": end.hex(), "gaps": gaps}
-    return ask_members(pd, leader, lambda members: members.post(PAGE, body)) is not None
+    ask_members(pd, leader, lambda members: members.post(PAGE, body))
 
 
 def note_restore(pd: Pd, leader: str, restore: Restore, is_over: bool) -> list[Restore]:
     """Returns the unfinished ones that it covers, which PD forgets. Errors: PdUnreachable, PdRefused."""
     body = {"restore": restore, "is_over": is_over}
-    return [
-        Restore(*each)
-        for each in ask_members(pd, leader, lambda members: members.post("/backups/restores", body)) or ()
-    ]
+    return [Restore(*each) for each in ask_members(pd, leader, lambda members: members.post("/backups/restores", body))]
 
 
 def is_logged(pd: Pd, leader: str) -> bool:
@@ -42,7 +39,7 @@ def is_logged(pd: Pd, leader: str) -> bool:
 
 
 def ask_members(pd: Pd, leader: str, request: Callable[[Pd], Any]) -> Any:
-    """The response, through restarts and elections; None if PD lacks the page."""
+    """The response, through restarts and elections. Errors: PdUnreachable, PdRefused."""
     members = Pd(",".join(dict.fromkeys((leader, *pd.addresses))), tls=pd.tls)
     deadline_s = time.monotonic() + PD_AWAY_MS_MAX / 1000
     while True:
@@ -50,8 +47,6 @@ def ask_members(pd: Pd, leader: str, request: Callable[[Pd], Any]) -> Any:
             return request(members)
         except (PdRefused, PdUnreachable) as error:
             status = error.status if isinstance(error, PdRefused) else HTTPStatus.SERVICE_UNAVAILABLE
-            if status == HTTPStatus.NOT_FOUND:
-                return None
             if status < HTTPStatus.INTERNAL_SERVER_ERROR or time.monotonic() > deadline_s:
                 raise
         time.sleep(RETRY_PAUSE_S)  # noqa: TID251

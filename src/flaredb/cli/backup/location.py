@@ -21,10 +21,8 @@ from flaredb.wire.pd_states import BackupWriter, HistoryReport
 
 
 def owned(storage: Location, place: str, pd: Pd, leader: str) -> tuple[Storage, BackupWriter]:
-    """The storage with the check of its owner, unless PD is older than 0.5. Errors: PdUnreachable, PdRefused."""
+    """The storage with the check of its owner. Errors: PdUnreachable, PdRefused."""
     own_place, writer = _place_and_writer(pd, leader)
-    if not writer.cluster_id:
-        return storage, writer
     if not own_place or os.path.realpath(own_place) != os.path.realpath(place):
         writer = BackupWriter(writer.cluster_id, writer.timeline)
     return OwnedStorage(storage, place, writer), writer
@@ -33,7 +31,7 @@ def owned(storage: Location, place: str, pd: Pd, leader: str) -> tuple[Storage, 
 def own_history(pd: Pd) -> History:
     """The history to which the cluster's next backup would belong. Errors: PdUnreachable, PdRefused."""
     _, writer = _place_and_writer(pd, pd.addresses[0])
-    return History(writer.cluster_id or pd.cluster().id, writer.branch or 0)
+    return History(writer.cluster_id, writer.branch)
 
 
 def note_ancestor(pd: Pd, backup: Manifest, until: int) -> None:
@@ -42,14 +40,14 @@ def note_ancestor(pd: Pd, backup: Manifest, until: int) -> None:
     _report(pd, pd.addresses[0], HistoryReport(ancestors=ancestors_after(writer, backup, until)))
 
 
-def _report(pd: Pd, leader: str, report: HistoryReport) -> bool:
+def _report(pd: Pd, leader: str, report: HistoryReport) -> None:
     body = msgspec.structs.asdict(report)
-    return ask_members(pd, leader, lambda members: members.post("/backups/history", body)) is not None
+    ask_members(pd, leader, lambda members: members.post("/backups/history", body))
 
 
 def _place_and_writer(pd: Pd, leader: str) -> tuple[str, BackupWriter]:
-    said = ask_members(pd, leader, lambda members: members.get("/backups")) or {}
-    return said.get("place", ""), msgspec.convert(said.get("writer", {}), BackupWriter)
+    said = ask_members(pd, leader, lambda members: members.get("/backups"))
+    return said["place"], msgspec.convert(said["writer"], BackupWriter)
 
 
 class OwnBranch:
@@ -63,31 +61,29 @@ class OwnBranch:
         self._place = printable(place if "://" in place else os.path.abspath(place))
         self._storage, self._scheduled = storage, ""
         self.ancestors: tuple[Ancestor, ...] = ()
-        self.branch: int | None = None
-        """What PD said last. None: it is older than 0.6."""
+        self.branch = 0
+        """What PD said last."""
 
     def fork_if_behind(self) -> bool:
         """Have PD begin another branch if the location has more of the present one than PD knows. True if so."""
         writer = self._ask()
-        if writer.branch is None or not self._check.is_behind(writer, self._ask):
+        if not self._check.is_behind(writer, self._ask):
             return False
-        if has_forked := self._tell(HistoryReport(0, self._place, writer.branch)):
-            self._warn(fork_note(self._place, self._scheduled))
+        _report(self._pd, self._leader, HistoryReport(0, self._place, writer.branch))
+        self._warn(fork_note(self._place, self._scheduled))
         self._ask()
-        return has_forked
+        return True
 
-    def claim(self, leader: str, timestamp: int) -> int | None:
+    def claim(self, leader: str, timestamp: int) -> int:
         """Tell PD of a backup that is about to be published. Returns its branch."""
         self._leader = leader
         self.fork_if_behind()
         if self.branch and (writer := self._ask()).acknowledged_ts:
             acknowledge(self._storage, History(writer.cluster_id, self.branch), writer.acknowledged_ts)
-        return self.branch if self.branch is not None and self._tell(HistoryReport(timestamp)) else None
+        _report(self._pd, self._leader, HistoryReport(timestamp))
+        return self.branch
 
     def _ask(self) -> BackupWriter:
         self._scheduled, writer = _place_and_writer(self._pd, self._leader)
         self.branch, self.ancestors = writer.branch, writer.ancestors
         return writer
-
-    def _tell(self, report: HistoryReport) -> bool:
-        return _report(self._pd, self._leader, report)
