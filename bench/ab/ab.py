@@ -29,7 +29,7 @@ from bench.harness.load.generator import Figures, Generator, Work, flare_target
 from bench.harness.machine import cpu_seconds
 from bench.harness.reporting import median_ratio, print_markdown, turn_order
 
-from flaredb.sim.optimisations import OPTIMISATIONS, REMOVED
+from flaredb.sim.optimisations import OPTIMISATIONS
 
 WORKS = {
     "put256": Work("batch", 256),
@@ -87,7 +87,7 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--before", type=Path, default=None, help="the src directory of another checkout")
     parser.add_argument("--set", action="append", default=[], metavar="SECTION.KEY=VALUE", help='for "after" alone')
-    for flag, known in ("--works", [*WORKS, *TRANSFERS]), ("--off", ["each", *OPTIMISATIONS, *REMOVED]):
+    for flag, known in ("--works", [*WORKS, *TRANSFERS]), ("--off", ["each", *OPTIMISATIONS]):
         parser.add_argument(flag, type=partial(_names, known), default=(), metavar="NAMES", help=", ".join(known))
     parser.add_argument("--seed", type=int, default=1, help="of the optimisations' own workloads")
     parser.add_argument("--rounds", type=int, help="default: 5, or 40 short ones of the optimisations' own workloads")
@@ -95,8 +95,6 @@ def main(argv: list[str] | None = None) -> None:
     parser.add_argument("--warm-up", type=float, default=0.5)
     arguments = parser.parse_args(argv)
     off = arguments.off
-    for name in sorted(set(off) & set(REMOVED)):
-        print(f"{name} has been removed, so its switch changes nothing", file=sys.stderr)
     if "each" in off and (len(off) > 1 or arguments.works):
         parser.error("--off each takes no other name, and no --works")
     if arguments.works or not off:

@@ -1,6 +1,6 @@
 """Transfers between accounts, for ``bench ab``: ``python transfer_load.py PD IN_FLIGHT SECONDS`` prints their times.
 
-It imports nothing of bench/ and only public calls, so that it runs with the client of any version from 0.3 on.
+It imports nothing of bench/ and only public calls, so that it runs with the client of another version.
 """
 
 import asyncio

@@ -147,7 +147,7 @@ def main(argv: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--layouts", nargs="+", choices=LAYOUTS, default=LAYOUTS)
     parser.add_argument("--warehouses", type=int, default=4)
-    arguments = parse_with_sides(parser, argv, rounds=5, seconds=5, oldest="0.5")
+    arguments = parse_with_sides(parser, argv, rounds=5, seconds=5)
     if arguments.warehouses <= 0:
         parser.error("--warehouses must be above 0")
     with ExitStack() as stack:

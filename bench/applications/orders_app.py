@@ -1,7 +1,7 @@
 """Order entry in the manner of TPC-C: nine tables and five serializable transactions.
 
 The transactions are written plainly on purpose: it is the database's job to make them cheap. They use only what
-release 0.5 has, since ``--before`` runs them with other versions.
+the last release has, since ``--before`` runs them with it.
 """
 
 from __future__ import annotations

@@ -21,12 +21,8 @@ from bench.applications.orders_audit import audit, read_books
 from bench.applications.orders_postgres import PostgresShop
 
 import flaredb
+from flaredb.client.runtime.driver import Driver
 from flaredb.client.txn.cores import SyncTxnCore
-
-try:
-    from flaredb.client.runtime.driver import Driver
-except ModuleNotFoundError:  # this side is a release before 0.11
-    from flaredb.client.driver import Driver  # type: ignore[import-not-found,no-redef]
 
 SAMPLES = 7
 SETTLE_S = 0.2

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import heapq
-import inspect
 import random
 from dataclasses import dataclass
-from itertools import count, islice
+from itertools import count
 from typing import Any
 
 import flaredb
@@ -74,7 +72,7 @@ class Calls:
 
 
 class FlareCalls(Calls):
-    """Needs only what release 0.4 has, since ``--before`` runs it with other versions."""
+    """Needs only what the last release has, since ``--before`` runs it with that."""
 
     def __init__(self, worker: int, url: str) -> None:
         super().__init__(worker)
@@ -83,7 +81,6 @@ class FlareCalls(Calls):
         self._table = self._db.table(
             "orders", Order, key="id", indexes={"reference": flaredb.Unique("reference"), "customer": "customer"}
         )
-        self._has_prefixes = "prefixes" in inspect.signature(self._table.page).parameters
 
     def prepare(self) -> None:
         self._db.put_many(dict.fromkeys(map(account, range(ACCOUNTS)), b"0"))
@@ -123,13 +120,7 @@ class FlareCalls(Calls):
         assert len(self._table.index("customer").page(self._customer(), limit=PAGE).records) == PAGE
 
     def feed(self) -> None:
-        if self._has_prefixes:
-            found = self._table.index("customer").page(prefixes=self._friends(), reverse=True, limit=FEED).records
-        else:
-            with self._db.snapshot() as moment:
-                index = self._table.within(moment).index("customer")
-                scans = [index.scan(each, reverse=True, limit=FEED) for each in self._friends()]
-                found = list(islice(heapq.merge(*scans, key=lambda order: order.id, reverse=True), FEED))
+        found = self._table.index("customer").page(prefixes=self._friends(), reverse=True, limit=FEED).records
         assert len(found) == FEED
 
     def scan(self) -> None:

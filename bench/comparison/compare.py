@@ -26,7 +26,7 @@ from bench.comparison.recovery import etcd_recovery_s, flare_recovery_s
 from bench.comparison.report import write_report
 from bench.harness.demo import pause
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
-from bench.harness.flare_cluster import FlareCluster, is_known, settings_of
+from bench.harness.flare_cluster import FlareCluster, settings_of
 from bench.harness.load.generator import Figures, Generator, Target, Work, flare_target
 from bench.harness.machine import describe_machine, resident_bytes
 from bench.harness.reporting import turn_order
@@ -113,17 +113,16 @@ class Comparison:
             "seconds": arguments.seconds,
             "rows": [],
             "commands": [],
-            "reads": "by lease" if is_known(LEASE) else "by ReadIndex: this version has no other way",
+            "reads": "by lease",
         }
 
     def run(self, parts: Sequence[str]) -> None:
         """The parts that are asked for."""
         if "database" in parts:
             self.found |= compare_database(self._arguments, self._binary, self._directory / "database", say)
-        has_lease = is_known(LEASE)
         if {"memory", "load"} & set(parts):
-            self._with_both(LEASE if has_lease else {}, lambda flare, etcd: self._memory_and_load(parts, flare, etcd))
-        if "readindex" in parts and has_lease:
+            self._with_both(LEASE, lambda flare, etcd: self._memory_and_load(parts, flare, etcd))
+        if "readindex" in parts:
             self._with_both(READ_INDEX, lambda flare, etcd: self._rows((READ_INDEX_ROW,), flare, etcd))
         if "recovery" in parts:
             self._with_both({}, self._recovery, has_defaults=True)

@@ -19,9 +19,7 @@ from flaredb.local.plan import StorePorts, private_plan, private_ports
 from flaredb.local.ports import PortPicker
 from flaredb.local.probe import Probe
 from flaredb.local.processes import Processes
-from flaredb.model.errors import ConfigError
-from flaredb.server.settings.settings import load_store_settings
-from flaredb.server.settings.toml_file import dump_toml, merge
+from flaredb.server.settings.toml_file import merge
 from flaredb.status.pd_http import Pd
 
 STORES = 3
@@ -42,18 +40,6 @@ def settings_of(words: list[str]) -> dict[str, dict[str, str]]:
         section, _, key = name.rpartition(".")
         tables.setdefault(section, {})[key] = value
     return tables
-
-
-def is_known(tables: Mapping[str, Any]) -> bool:
-    """True if a store takes these settings: what is measured may be older than what measures it."""
-    with tempfile.TemporaryDirectory() as directory:
-        path = Path(directory) / "store.toml"
-        path.write_text(dump_toml(tables), encoding="utf-8")
-        try:
-            load_store_settings(path, {})
-        except ConfigError:
-            return False
-    return True
 
 
 class _LabelledCluster(LocalCluster):

@@ -67,11 +67,6 @@ def test_bad_options_are_refused(words: str, error: str, capsys: pytest.CaptureF
     assert error in capsys.readouterr().err
 
 
-def test_the_switch_of_a_removed_optimisation_is_accepted(capsys: pytest.CaptureFixture[str]) -> None:
-    ab.main(["--off", "early_acks"])
-    assert "early_acks has been removed" in capsys.readouterr().err
-
-
 @pytest.mark.thorough
 def test_a_workload_uses_none_that_is_off(used: set[str]) -> None:  # noqa: F811
     calls(transfer, OPTIMISATIONS, 1, total=6, keys=4, regions=2, clients=3)

@@ -66,7 +66,7 @@ CASES: dict[str, Case] = {
     "envelopes": (decode_envelopes, (FrameError,), [encode_envelopes([])]),
     "frames": (_reader, (FrameError,), [_HELLO, encode_frame(FrameKind.ENVELOPES, b"x" * 30) * 3]),
     "hello": (Hello.decode, (FrameError,), [_HELLO[5:]]),
-    "snapshot head": (snapshot_stream.SnapshotHead.decode, (FrameError,), [b"\x00" * 8 + encode_envelopes([])]),
+    "snapshot head": (snapshot_stream.SnapshotHead.decode, (FrameError,), [bytes(24) + encode_envelopes([])]),
     "snapshot totals": (snapshot_stream.SnapshotTotals.decode, (FrameError,), [b"\x00" * 20]),
     "chunk frame": (lambda data: snapshot_stream.decode_chunk_frame(memoryview(data)), (FrameError,), [b"1234abc"]),
     "chunk": (decode_chunk, (StateCorrupted,), [encode_chunk(0, [(b"k", b"v"), (b"l", b"")])]),

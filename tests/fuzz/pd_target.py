@@ -8,6 +8,7 @@ from typing import Any
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.ids import StoreId
+from flaredb.model.releases import STORE_VERSION
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import Answer, Called, Fatal, PdError, PdErrorKind, Sync, SyncDone
 from flaredb.pd.cluster.schedule_messages import SendOrder
@@ -118,11 +119,12 @@ class PdTarget:
         epoch = {"version": 1, "conf_ver": 1}
         peers = [{"id": 11, "store_id": 1}]
         region = {"id": 2, "region_epoch": epoch, "peers": peers}
-        store = {"id": 1, "address": "127.0.0.1:20160", "version": "6.5.0"}
+        store = {"id": 1, "address": "127.0.0.1:20160", "version": STORE_VERSION}
         await self._known(PD_METHODS["Bootstrap"], pdpb_pb2.BootstrapRequest(header=header, store=store, region=region))
         for store_id in (2, 3):
             put = pdpb_pb2.PutStoreRequest(
-                header=header, store=metapb_pb2.Store(id=store_id, address=f"127.0.0.1:2{store_id}", version="6.5.0")
+                header=header,
+                store=metapb_pb2.Store(id=store_id, address=f"127.0.0.1:2{store_id}", version=STORE_VERSION),
             )
             await self._known(PD_METHODS["PutStore"], put)
 

@@ -7,7 +7,6 @@ import os
 import socket
 import struct
 import sys
-import zlib
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -20,7 +19,13 @@ from flaredb.local.ports import HOST
 from flaredb.local.waiting import wait_until
 from flaredb.model.limits import MIB
 from flaredb.wire.peers.peer_stream import FrameKind, Hello, encode_frame
-from flaredb.wire.peers.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
+from flaredb.wire.peers.snapshot_stream import (
+    PROGRESS_FRAME,
+    ChunkFrame,
+    SentChunks,
+    SnapshotHead,
+    encode_end,
+)
 from tests.fuzz.mutate import Hints, Mutator
 from tests.fuzz.run import GROWTH_BYTES_MAX
 from tests.integration.calls import Calls, context_for, status_of
@@ -40,16 +45,13 @@ HTTP2_CONNECTIONS = 60
 
 def sound_stream() -> list[bytes]:
     """What a sender writes before, and after, the go-ahead: hello, head, chunks and an end, as frames."""
-    totals = SnapshotTotals()
+    sent = SentChunks(0)
     frames = [
         Hello(CLUSTER, ONE, TWO).encode(FrameKind.SNAPSHOT_HELLO),
-        SnapshotHead(snapshot_envelope(), sum(map(len, CHUNKS))).encode(),
+        PROGRESS_FRAME + SnapshotHead(snapshot_envelope(), sum(map(len, CHUNKS)), bytes(16)).encode(),
     ]
-    for chunk in CHUNKS:
-        crc = zlib.crc32(chunk)
-        frames.append(encode_chunk_head(chunk, crc) + chunk)
-        totals.add(len(chunk), crc)
-    return [*frames, encode_end(totals)]
+    frames += [sent.add(ChunkFrame.of(chunk)) for chunk in CHUNKS]
+    return [*frames, encode_end(sent.totals)]
 
 
 def damaged(frames: list[bytes], rng: Random, mutator: Mutator) -> list[bytes]:

@@ -413,7 +413,7 @@ def test_why_gives_size_and_load_beside_the_thresholds():
 def test_the_load_crosses_the_wire_and_may_be_absent():
     stats = StoreStats(
         1,
-        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 7.5, 0.5)), 0.25, 9),
+        cpu=CpuLoad(0.9, 1.5, 2.5, 1 << 55, (READS, RegionLoad(2, 3, 0.1, 1, (), Obstacle.APPENDS, 0.5)), 0.25, 9),
         max_size_bytes=5,
         max_keys=6,
     )

@@ -52,6 +52,7 @@ class Mutant:
         options.faults.fill_ms, options.disk_spread = 0, 1
         options.workload.continuous_backup, options.workload.table_writers, options.workload.bursts = False, 0, 0
         options.timestamp_proxies, options.admission, options.workload.long_ttls = 0, False, False
+        options.raw_bounds, options.listed_spans_ms = False, 0
         options.links, options.sizes = LinkSpeed(), dict.fromkeys(options.sizes, 0)
         return self.shape(replace(options.without_scenarios(), zones=0, replica_reads=False))
 

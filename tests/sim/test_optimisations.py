@@ -160,12 +160,6 @@ def test_seeds_mix_them_and_some_have_all() -> None:
     assert all(120 < sum(is_on[name] for is_on in seeds) < 180 for name in DRAWN)
 
 
-def test_the_switches_of_removed_ones_change_nothing() -> None:
-    assert drawn(1, 10, ["optimisations.early_acks=false", "promises_early=true"]) == drawn(1, 10)
-    removed = ["optimisations.batched_apply=false", "optimisations.fewer_heartbeats=true", "store.lease_kept_ms=50"]
-    assert drawn(1, 10, removed) == drawn(1, 10)
-
-
 def test_a_run_names_those_that_are_off() -> None:
     settings = [f"optimisations.{name}={name != 'survey'}" for name in OPTIMISATIONS]
     assert drawn(1, 10, settings).describe().endswith("optimisations off: survey")

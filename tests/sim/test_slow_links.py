@@ -8,7 +8,7 @@ from flaredb.sim.world import Violation
 from flaredb.store.health.links import Links
 from flaredb.wire.peers.send_queue import SendQueue
 
-take = SendQueue.take
+cut = SendQueue._cut
 
 
 def send_again(raft, to, progress):
@@ -22,7 +22,7 @@ BUGS = {
         "election|small call",
     ),
     "entries are sent whole": (
-        (SendQueue, "take", lambda queue, size_bytes, **_: take(queue, size_bytes, in_pieces=False)),
+        (SendQueue, "_cut", lambda queue, region_id, backlog, _: cut(queue, region_id, backlog, 2**40)),
         "election|small call",
     ),
     "each heartbeat repeats the probe": ((leader, "_ask_position", send_again), "catching up"),

@@ -1,4 +1,4 @@
-"""Refusals are told apart by codes. Where the protocol has none, the words that released versions go by must stay."""
+"""Refusals are told apart by codes. Where the protocol has none, the words that the last release goes by must stay."""
 
 import pytest
 

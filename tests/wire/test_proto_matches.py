@@ -46,6 +46,9 @@ SCALARS = {
 RESERVED = {
     "kvrpcpb.PrewriteRequest": [(1002, 1002)],
     "kvrpcpb.PrewriteResponse": [(1005, 1005), (1006, 1006)],
+    "kvrpcpb.ScanRequest": [(1012, 1012)],
+    "kvrpcpb.ScanResponse": [(1012, 1012)],
+    "pdpb.RegionLoad": [(7, 7)],
     "kvrpcpb.Context": [(4, 4), (26, 26)],
     "tikvpb.BatchCommandsRequest.Request": [(27, 32), (1000, 1199)],
     "tikvpb.BatchCommandsResponse.Response": [(27, 32)],

@@ -23,7 +23,7 @@ def send(chunks, kept_bytes=1 << 20):
 
 
 def receive(file, frames=(), check=lambda chunk: None):
-    incoming = IncomingChunks(file, True, check)
+    incoming = IncomingChunks(file, check)
     for kind, body in FrameReader().feed(b"".join(frames)):
         incoming.take(kind, body)
     return incoming

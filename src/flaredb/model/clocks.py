@@ -100,8 +100,6 @@ class _Reading:
     agreed: int | None = None
     """Lower bound of the offset of that process's cluster time."""
     is_voted: bool = False
-    is_rough: bool = False
-    """From a process that sends no reports, and so may run on any machine."""
 
     def distance(self, offset: int) -> int:
         """How far the clock is at least ahead of ``offset``; negative: behind."""
@@ -195,13 +193,6 @@ class ClusterClock:
             machine = report.machine or self.machine
             self._take(source, _Reading(low, low + delay_ms, machine, now_ms + FRESH_MS, agreed, report.is_voted))
 
-    def hear_roughly(self, source: Source, from_ms: int, to_ms: int, fresh_ms: int = FRESH_MS) -> None:
-        """Take it that the clock of a process, whose version sends no reports, shows a time in [from_ms, to_ms]."""
-        if source in self._expected:
-            now_ms = self._now_ms
-            reading = _Reading(from_ms - now_ms, to_ms - now_ms, self.machine, now_ms + fresh_ms, is_rough=True)
-            self._take(source, reading)
-
     # ------------------------------------------------ results
 
     def report(self, to: Source, asked: ClockReport | None = None) -> ClockReport:
@@ -263,8 +254,6 @@ class ClusterClock:
 
     def _vote(self, readings: list[_Reading]) -> None:
         """Apply rules 2 to 5. One machine decides only if no other is known, and most processes were heard."""
-        if any(reading.machine != self.machine for reading in readings):
-            readings = [reading for reading in readings if not reading.is_rough]  # or a machine could vote twice
         machines = Counter(reading.machine for reading in readings)
         if len(machines) == 1 and (self._elsewhere or 2 * len(readings) <= len(self._expected) + 1):
             return

@@ -65,12 +65,8 @@ class RegionLoad:
     """Only a busy store looks for them, and only in its busiest regions."""
 
     obstacle: Obstacle = Obstacle.NONE
-    keys_per_s: float = 0.0
-    """The keys that clients read and write, counted so that no split changes it; 0 if the store does not say.
-    Only PD of 0.5 and 0.6 reads it."""
-
     secondary_share: float = 0.0
-    """The share of prewrites and checks for commits that another region decides. A store of 0.7 does not say."""
+    """The share of prewrites and checks for commits that another region decides."""
 
     replica_read_share: float = 0.0
     """The share of reads that clients spread over all replicas. Each follower has as many, so a transfer moves none."""

@@ -24,7 +24,6 @@ FAULTS = (
     "power_cut_ms",
     "application_ms",
     "zone_ms",
-    "upgrade_ms",
     "stall_ms",
     "wrong_clock_ms",
     "crash_ms",

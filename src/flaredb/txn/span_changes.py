@@ -78,7 +78,7 @@ FRAGMENT = as_operation(Fragment())
 
 
 def fragmenting(spans: Spans | None) -> list[Operation]:
-    """What the next log entry begins with, if all stores know fragments. Only a new range delete needs them."""
+    """What the next log entry begins with. Only a new range delete needs fragments."""
     return [FRAGMENT] if spans is not None and not spans.is_fragmented and spans.deleting else []
 
 

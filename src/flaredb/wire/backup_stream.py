@@ -59,10 +59,10 @@ class Held(msgspec.Struct, tag="held", frozen=True):
 
     led: list[Led]
     process: int = 0
-    """A random number of the store's process; 0 before 0.5."""
+    """A random number of the store's process."""
 
     safe_point: int = 0
-    """Versions that only older reads need may be missing from the view; 0 before 0.6."""
+    """Versions that only older reads need may be missing from the view."""
 
 
 class Released(msgspec.Struct, tag="released", frozen=True):

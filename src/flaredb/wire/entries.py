@@ -6,8 +6,7 @@
     [COMPACT_LOG, compact_index]                  entries up to compact_index may be removed
     [SPLIT, region_version, conf_ver, right_derive, [[split_key, region_id, [peer_id, ...]], ...]]
                                                   one new region per split key; peer ids in the order of the peers
-    [SPLIT_BEHIND_ENCODED, ...]                   as SPLIT, if a key continues an encoded one. FlareDB 0.2 refuses this
-                                                  kind; as a SPLIT it would ignore the entry, and differ from the others
+    [SPLIT_BEHIND_ENCODED, ...]                   as SPLIT, if a key continues an encoded one
     [RECORD, recorded]                            from now on record changes for watches (0: no, 1: yes, 2: with the old
                                                   values too)
     [COMPARE]                                     every replica opens a view of its rows as of this entry
@@ -227,7 +226,7 @@ class MergeEntry:
     """EXPECT: the source (encode_region)."""
 
     is_watched: bool = False
-    """EXPECT, CLOSE: valid although the region records changes. FlareDB 0.2 cannot read this form."""
+    """EXPECT, CLOSE: valid although the region records changes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ class HistoryState(msgspec.Struct, array_like=True, frozen=True):
 
     spans: list[tuple[bytes, Position]] = []
     old_spans: list[tuple[bytes, Position]] = []
-    """The two positions for the keys from each of these on. The two above are their largest, for FlareDB 0.2."""
+    """The two positions for the keys from each of these on. The two above are their largest, and all that 0.2 has."""
 
 
 class Gap(NamedTuple):

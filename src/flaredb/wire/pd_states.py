@@ -100,14 +100,14 @@ class HistoryReport(msgspec.Struct, frozen=True):
 
 
 class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
-    """Which copy of a cluster this is, and where its backups must be found (ADR 90). 0.4 ignores it."""
+    """Which copy of a cluster this is, and where its backups must be found (ADR 90)."""
 
     timeline: str = ""
     """Empty unless the cluster has been a database directory."""
 
     used_place: str = ""
     is_copy: bool = False
-    """The timeline has changed, and has not written to PD's location since. 0.5 ignores the fields from here on."""
+    """The timeline has changed, and has not written to PD's location since."""
 
     branch: int = 0
     claims: tuple[int, ...] = ()
@@ -117,7 +117,7 @@ class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
     """Where a fork was found that no operator has acknowledged yet."""
 
     acknowledged_ts: int = 0
-    """When an operator has last done that. 0.6 ignores the fields from here on."""
+    """When an operator has last done that."""
 
     ancestors: tuple[Ancestor, ...] = ()
     left_place: str = ""
@@ -165,7 +165,7 @@ class GcRecord(msgspec.Struct, array_like=True, frozen=True):
     """Unix time until which PD leaves garbage collection to a client."""
 
     ended: dict[bytes, int] = {}
-    """Barriers that an operator has ended, and below which timestamp they cannot be set again. 0.4 ignores it."""
+    """Barriers that an operator has ended, and below which timestamp they cannot be set again."""
 
 
 class TsoRecord(msgspec.Struct, array_like=True, frozen=True):
@@ -223,7 +223,7 @@ LoadOrigin = tuple[int, int] | None
 
 
 class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The load of a region that was placed by it. 0.6 ignores it, and 0.7 to 0.9 know only the first two fields."""
+    """The load of a region that was placed by it. Records of 0.7 to 0.9 have only the first two fields."""
 
     leading: float
     following: float
@@ -232,14 +232,14 @@ class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
     """When the region was placed, and when it last had the load, in unix milliseconds; 0: unknown."""
 
     patience_ms: int = 0
-    """Only 0.10 sets it."""
+    """Only records of 0.10 have it."""
 
     needs_bounds: bool = False
     origin: LoadOrigin = None
 
 
 class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """A range whose load PD no longer keeps. Times are unix milliseconds. 0.9 ignores it."""
+    """A range whose load PD no longer keeps. Times are unix milliseconds."""
 
     start_key: bytes
     end_key: bytes
@@ -247,18 +247,18 @@ class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
     given_up_ms: int
     origin: LoadOrigin = None
     returned_ms: int = 0
-    """Only 0.10 sets it."""
+    """Only records of 0.10 have it."""
 
 
 class PeakLoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The highest load of all stores together, and the unix millisecond when they last neared it. 0.9 ignores it."""
+    """The highest load of all stores together, and the unix millisecond when they last neared it."""
 
     cores: float
     had_ms: int
 
 
 class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
-    """What an operator that copies a region is to achieve. 0.4 ignores it."""
+    """What an operator that copies a region is to achieve."""
 
     desc: str
     kinds: list[str]
@@ -278,7 +278,7 @@ class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
     """The region whose split is to make this one, until it has."""
 
     merge_into: int = 0
-    """The region into which a manual order merges this one afterwards. 0.5 ignores this field and the next."""
+    """The region into which a manual order merges this one afterwards."""
 
     split_from: tuple[int, ...] = ()
     """The regions whose splits have made this one during the move."""
@@ -309,7 +309,7 @@ class OrderGoal(msgspec.Struct, array_like=True, frozen=True):
 
 
 class OrderRecord(msgspec.Struct, array_like=True, frozen=True):
-    """A manual order and its outcome. 0.6 ignores it."""
+    """A manual order and its outcome."""
 
     id: int
     region_id: int
@@ -328,7 +328,7 @@ class OrderRecord(msgspec.Struct, array_like=True, frozen=True):
 
 
 class OperatorRecord(msgspec.Struct, array_like=True, frozen=True):
-    """An ended operator: its number in the history, its row, and the fields of OperatorView. 0.6 ignores it."""
+    """An ended operator: its number in the history, its row, and the fields of OperatorView."""
 
     number: int
     slot: int

@@ -19,7 +19,7 @@ ANCESTORS_MAX = 1024
 
 
 class Policy(msgspec.Struct, array_like=True, frozen=True):
-    """One policy. Only its users can read ``data``. 0.4 ignores the fields after that, and does not keep them."""
+    """One policy. Only its users can read ``data``. Records of 0.4 lack the fields after that."""
 
     version: int = 0
     """Unix milliseconds of its last change, or more; 0: there was none."""

@@ -28,10 +28,10 @@ HISTORY_ROWS = 255
 """Stands in a chunk in place of a column family: the region's history."""
 
 SPANS_ROWS = 254
-"""The same if the region's spans are among these rows. Older stores refuse it; they would show the deleted rows."""
+"""The same if the region's spans are among these rows."""
 
 FRAGMENT_ROWS = 253
-"""The same if the spans are fragmented. Stores of 0.4 refuse it."""
+"""The same if the spans are fragmented."""
 
 RECORD_ROWS = (FRAGMENT_ROWS, SPANS_ROWS, HISTORY_ROWS)
 

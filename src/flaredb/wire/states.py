@@ -45,16 +45,16 @@ class ApplyState(msgspec.Struct, array_like=True):
     truncated_index: _Count
     truncated_term: _Count
     is_indexed: bool = False
-    """The index of changes knows of all that was applied. Releases before 0.5 drop this field when they write."""
+    """The index of changes knows of all that was applied. Records from before 0.5 lack this field."""
 
     size: StoredSize | None = None
-    """Of the region's rows at the applied index; None: unknown. Releases before 0.5 drop this field too."""
+    """Of the region's rows at the applied index; None: unknown. Records from before 0.5 lack it too."""
 
     crc_sample: tuple[_Step, SampleCursor | None] | None = None
-    """The step and cursor of a byte sample that only 0.9 has changed. Without it, 0.9 deletes the sampled rows."""
+    """The step and cursor of a byte sample that only 0.9 has changed."""
 
     sample: tuple[_Step, SampleCursor | None, bool] | None = None
-    """The step and cursor of the byte sample, and whether it is complete. Releases before 0.10 drop it.
+    """The step and cursor of the byte sample, and whether it is complete. Records from before 0.10 lack it.
 
     Without either field, the sampled rows are outdated.
     """
@@ -83,7 +83,7 @@ class _Region(_PlainRegion, array_like=True):
 
 
 class _SnapshotRegion(_Region, array_like=True):
-    """A region as a snapshot describes it. Releases before 0.6 ignore the last field."""
+    """A region as a snapshot describes it. Snapshots from before 0.6 lack the last field."""
 
     safe_point: _Count = 0
 

@@ -26,12 +26,10 @@ def greetings_have_a_tag(monkeypatch):
     monkeypatch.setitem(tagged.TAGS, Greeting, 0xFFFF)
 
 
-@pytest.mark.parametrize("receiver", ["knows the tag", "knows other tags", "is of 0.8"])
+@pytest.mark.parametrize("receiver", ["knows the tag", "knows other tags"])
 async def test_a_new_message_arrives_or_is_skipped_and_the_connection_goes_on(net, monkeypatch, receiver):
     if receiver == "knows other tags":
         monkeypatch.setattr("flaredb.wire.peers.peer_stream.encode_tagged", lambda _: b"\xff\xfeanything")
-    elif receiver == "is of 0.8":
-        monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"\x01")
     await net.server()
     links, first, last = net.dialler(), MEANINGS["begun"], MEANINGS["ended"]
     links.send(TWO, [first, GREETING])

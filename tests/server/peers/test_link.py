@@ -392,21 +392,6 @@ async def test_a_connection_that_does_not_close_hides_no_other_error(net: Net) -
     await server.stop()
 
 
-async def test_a_connection_to_an_older_store_is_replaced_once_heartbeats_are_not_confirmed(net, monkeypatch):
-    monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
-    await net.server()
-    links = net.dialler()
-    links.send(TWO, [envelope(0)])
-    await eventually(lambda: net.reached == [TWO])
-    echoes = [*range(1, 12), *[None] * 12]
-    links.watch(lambda _store_id: echoes.pop() if echoes else 0, 4, lambda _measured: None)
-    await eventually(lambda: net.unreached)
-    assert not echoes
-    links.send(TWO, [envelope(1)])
-    await eventually(lambda: net.indexes() == [0, 1])
-    assert links.counters.reconnects == 1
-
-
 def test_each_new_connection_gets_more_time_until_one_has_worked_for_long():
     watch = SilenceWatch()
     assert [look for look in range(30) if watch.gives_up(1, 4)] == [4, 12, 28]

@@ -194,30 +194,6 @@ async def test_data_connections_that_carry_only_a_few_bytes_get_neither_the_appe
         await rig.deliver(message(4, bytes(100 * KIB)))
 
 
-async def test_an_older_store_gets_one_connection_with_whole_frames(rig, monkeypatch):
-    monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
-    monkeypatch.delattr("flaredb.wire.peers.peer_stream.PieceJoiner.add")
-    monkeypatch.delattr("flaredb.server.peers.server._Inbound._confirm")
-    await rig.start()
-    await rig.poll()
-    await rig.deliver(message(2, LARGE))
-    assert (rig.hellos, rig.out.round_trips_ms()) == ([FrameKind.HELLO], {})
-
-
-async def test_appends_follow_the_control_connection_to_a_store_that_went_back_to_an_older_release(rig, monkeypatch):
-    await rig.start()
-    for _ in range(12):
-        await rig.poll()
-    rig.allow(0)
-    monkeypatch.setattr("flaredb.server.peers.server.EXTENDED_WELCOME", b"")
-    rig.tasks[0].cancel()
-    await eventually(lambda: not rig.out.connected())
-    await rig.deliver(message(2, kind=MessageType.MsgHeartbeat))
-    for _ in range(6):
-        await rig.poll()
-    await rig.deliver(message(3, b"to the older process"))
-
-
 async def test_appends_follow_the_control_connection_to_another_address(rig):
     await rig.start()
     rig.allow(0)

@@ -9,13 +9,10 @@ from random import Random
 import pytest
 
 from flaredb.model.limits import MIB
-from flaredb.server.peers import server
 from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.peers.snapshot_receiver import ATTEMPTS_MAX
-from flaredb.wire.peers.peer_stream import FrameKind, Hello
-from flaredb.wire.peers.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
-from tests.server.peers.test_snapshots import dial, eventually
-from tests.server.snapshot_rig import CLUSTER, ONE, TWO, Source, snapshot_envelope, snapshot_rig
+from tests.server.peers.test_snapshots import eventually
+from tests.server.snapshot_rig import Source, snapshot_envelope, snapshot_rig
 
 pytestmark = pytest.mark.thorough
 
@@ -61,24 +58,3 @@ async def test_a_copy_that_keeps_starting_over_does_not_count_as_advancing(tmp_p
             rig.why_abort = "it starts over"
             await eventually(lambda: not rig.sender.count and not rig.receiver.count)
         assert counts == [1] * ATTEMPTS_MAX + [0]
-
-
-async def test_a_sender_of_0_5_gets_no_reports(tmp_path):
-    async with snapshot_rig(tmp_path, replace(QUICK, bytes_per_second=3 * MIB)) as rig:
-        stream, sent = await dial(rig), SentChunks(0)
-        await stream.write([Hello(CLUSTER, ONE, TWO).encode(FrameKind.SNAPSHOT_HELLO)])
-        await stream.expect(FrameKind.WELCOME)
-        await stream.write([SnapshotHead(snapshot_envelope(), MIB, b"a" * 16).encode()])
-        await stream.expect(FrameKind.SNAPSHOT_GO_AHEAD)
-        await stream.write([sent.add(ChunkFrame.of(CHUNK, True)), encode_end(sent.totals)])
-        await stream.expect(FrameKind.SNAPSHOT_DONE)
-        await stream.close(0)
-
-
-async def test_a_receiver_of_0_5_is_not_asked_for_reports(tmp_path, monkeypatch):
-    monkeypatch.setattr(server, "SNAPSHOT_WELCOME", b"\x02")
-    async with snapshot_rig(tmp_path) as rig:
-        monkeypatch.setattr(rig.receiver, "_report", None)
-        rig.send(Source([CHUNK]))
-        await eventually(lambda: rig.outcomes)
-        assert rig.outcomes == [True]

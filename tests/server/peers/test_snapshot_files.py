@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 import time
+import zlib
 from pathlib import Path
 
 import pytest
@@ -20,9 +21,9 @@ from flaredb.server.peers.snapshot_files import (
 )
 from flaredb.wire.peers.frames import FrameError
 from flaredb.wire.peers.peer_stream import FrameKind, FrameReader
-from flaredb.wire.peers.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, encode_end
+from flaredb.wire.peers.snapshot_stream import ChunkFrame, SentChunks, SnapshotHead, SnapshotTotals, encode_end
 from flaredb.wire.records import StateCorrupted
-from flaredb.wire.snapshot_file import MAGIC, PLAIN_MAGIC
+from flaredb.wire.snapshot_file import _RECORD, MAGIC, PLAIN_MAGIC
 from tests.server.snapshot_rig import snapshot_envelope
 
 CHUNKS = [b"first", b"second " * 1000, b"3"]
@@ -39,9 +40,9 @@ def begin(files: DiskSnapshotFiles, region_id: int = 10, transfer_id: bytes = b"
     return writer
 
 
-def write(files: DiskSnapshotFiles, chunks: list[bytes] = CHUNKS, transfer_id: bytes = b"a" * 16) -> SnapshotFile:
-    writer, sent = begin(files, 10, transfer_id), SentChunks(0)
-    frames = b"".join(sent.add(ChunkFrame.of(chunk, bool(transfer_id))) for chunk in chunks)
+def write(files: DiskSnapshotFiles, chunks: list[bytes] = CHUNKS) -> SnapshotFile:
+    writer, sent = begin(files), SentChunks(0)
+    frames = b"".join(sent.add(ChunkFrame.of(chunk)) for chunk in chunks)
     file = writer.write(FrameReader(1 << 20).feed(frames + encode_end(sent.totals)))
     writer.close()
     return file
@@ -137,11 +138,20 @@ def test_a_damaged_chunk_is_not_taken(files: DiskSnapshotFiles) -> None:
     writer.close()
 
 
-@pytest.mark.parametrize(("transfer_id", "magic"), [(b"a" * 16, MAGIC), (b"", PLAIN_MAGIC)])
-def test_any_flipped_bit_and_any_cut_is_noticed(files: DiskSnapshotFiles, transfer_id: bytes, magic: bytes) -> None:
+def as_stored_by_0_4(chunks: list[bytes]) -> bytes:
+    """Such a file may have been half installed when its store was stopped for the upgrade."""
+    records, totals = [], SnapshotTotals()
+    for chunk in chunks:
+        records.append(_RECORD.pack(len(chunk), zlib.crc32(chunk)) + chunk)
+        totals.add(len(chunk), zlib.crc32(chunk))
+    return PLAIN_MAGIC + b"".join(records) + _RECORD.pack(0, 0) + totals.encode()
+
+
+@pytest.mark.parametrize("magic", [MAGIC, PLAIN_MAGIC])
+def test_any_flipped_bit_and_any_cut_is_noticed(files: DiskSnapshotFiles, magic: bytes) -> None:
     small = [b"ab", b"c" * 50]
-    path = files.directory / write(files, small, transfer_id).name
-    whole = path.read_bytes()
+    path = files.directory / write(files, small).name
+    whole = path.read_bytes() if magic == MAGIC else as_stored_by_0_4(small)
     for position in range(len(whole)):
         path.write_bytes(whole[:position] + bytes([whole[position] ^ 4]) + whole[position + 1 :])
         with pytest.raises(StateCorrupted, match="is damaged"):

@@ -9,11 +9,9 @@ from random import Random
 import pytest
 
 from flaredb.model.limits import MIB
-from flaredb.server.peers import server
 from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.wire.peers.peer_stream import FrameKind, Hello
-from flaredb.wire.peers.snapshot_stream import ChunkFrame, SnapshotHead, SnapshotTotals
-from flaredb.wire.snapshot_file import PLAIN_MAGIC
+from flaredb.wire.peers.snapshot_stream import PROGRESS_FRAME, ChunkFrame, SnapshotHead, SnapshotTotals
 from tests.server.peers.test_snapshots import dial, eventually
 from tests.server.snapshot_rig import CLUSTER, ONE, TWO, Source, snapshot_envelope, snapshot_rig
 
@@ -56,7 +54,7 @@ async def test_only_what_is_missing_or_damaged_is_sent_again(tmp_path, gate, dam
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("cause", ["lost file", "refusal", "full disk", "earlier release"])
+@pytest.mark.parametrize("cause", ["lost file", "refusal", "full disk"])
 async def test_a_transfer_that_cannot_be_resumed_fails_and_the_next_leaves_nothing_of_it(
     tmp_path, gate, monkeypatch, cause
 ):
@@ -67,10 +65,8 @@ async def test_a_transfer_that_cannot_be_resumed_fails_and_the_next_leaves_nothi
                 partial.unlink()
             elif cause == "refusal":
                 patched.setattr(rig, "refusal", lambda envelope: "the peer was removed")
-            elif cause == "full disk":
-                patched.setattr(rig, "lack_of_room", "the disk is too full")
             else:
-                patched.setattr(server, "SNAPSHOT_WELCOME", b"")
+                patched.setattr(rig, "lack_of_room", "the disk is too full")
             gate.set()
             await eventually(lambda: rig.outcomes and not rig.receiver.count)
         assert (rig.outcomes, source.closed) == ([False], 1)
@@ -97,18 +93,8 @@ async def test_a_new_connection_replaces_one_that_the_receiver_takes_for_alive(t
         for count, stream in enumerate(streams):
             await stream.write([Hello(CLUSTER, ONE, TWO).encode(FrameKind.SNAPSHOT_HELLO)])
             await stream.expect(FrameKind.WELCOME)
-            await stream.write([SnapshotHead(snapshot_envelope(), MIB, b"a" * 16).encode()])
+            await stream.write([PROGRESS_FRAME + SnapshotHead(snapshot_envelope(), MIB, b"a" * 16).encode()])
             assert SnapshotTotals.decode(await stream.expect(FrameKind.SNAPSHOT_GO_AHEAD)).chunks == count
-            await stream.write([ChunkFrame.of(CHUNKS[0], True).data])
+            await stream.write([ChunkFrame.of(CHUNKS[0]).data])
             await eventually(lambda: any(path.stat().st_size > MIB for path in rig.files.directory.iterdir()))
         await asyncio.gather(*(stream.close(0) for stream in streams))
-
-
-async def test_a_receiver_of_an_earlier_release_gets_plain_chunks(tmp_path, monkeypatch):
-    monkeypatch.setattr(server, "SNAPSHOT_WELCOME", b"")
-    async with snapshot_rig(tmp_path) as rig:
-        rig.send(Source([b"a" * 1000]))
-        await eventually(lambda: rig.outcomes)
-        data = (rig.files.directory / rig.received[0].file.name).read_bytes()
-        assert data.startswith(PLAIN_MAGIC)
-        assert b"a" * 1000 in data

@@ -26,7 +26,14 @@ from flaredb.server.peers.snapshot_receiver import check_rows
 from flaredb.store.messages import ReadFailed, SnapshotArriving, SnapshotReceived, SnapshotSent
 from flaredb.wire.peers.frames import FrameError
 from flaredb.wire.peers.peer_stream import FrameKind, Hello, encode_frame
-from flaredb.wire.peers.snapshot_stream import SnapshotHead, SnapshotTotals, encode_chunk_head, encode_end
+from flaredb.wire.peers.snapshot_stream import (
+    PROGRESS_FRAME,
+    SnapshotHead,
+    SnapshotTotals,
+    encode_chunk_head,
+    encode_end,
+    pack_chunk,
+)
 from flaredb.wire.records import StateCorrupted
 from flaredb.wire.snapshots import encode_chunk
 from flaredb.wire.states import encode_region
@@ -429,13 +436,14 @@ async def kinds_until_closed(stream: FrameStream) -> list[int]:
 
 
 def chunk_frame(chunk: bytes, crc: int | None = None) -> bytes:
-    return encode_chunk_head(chunk, zlib.crc32(chunk) if crc is None else crc) + chunk
+    body = pack_chunk(chunk)
+    return encode_chunk_head(body, zlib.crc32(body) if crc is None else crc) + body
 
 
 def totals_of(*chunks: bytes) -> SnapshotTotals:
     totals = SnapshotTotals()
     for chunk in chunks:
-        totals.add(len(chunk), zlib.crc32(chunk))
+        totals.add(len(chunk), zlib.crc32(pack_chunk(chunk)))
     return totals
 
 
@@ -458,7 +466,7 @@ async def test_what_is_not_a_snapshot_is_refused_with_the_reason(
     stream = await dial(rig)
     await stream.write([Hello(CLUSTER, ONE, TWO).encode(FrameKind.SNAPSHOT_HELLO)])
     assert (await stream.read())[0][0] == FrameKind.WELCOME
-    await stream.write([SnapshotHead(snapshot_envelope(), 3).encode()])
+    await stream.write([PROGRESS_FRAME + SnapshotHead(snapshot_envelope(), 3, bytes(16)).encode()])
     assert (await stream.read())[0][0] == FrameKind.SNAPSHOT_GO_AHEAD
     await stream.write([b"".join(sent)])
     [(kind, body)] = await stream.read()
@@ -513,11 +521,15 @@ def test_the_chunks_for_a_learner_are_unpacked_only_when_they_are_installed():
 
 async def test_a_head_must_be_a_snapshot(rig: SnapshotRig, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
-    wrong_store = SnapshotHead(snapshot_envelope(to_store=StoreId(9)), 3).encode()
+    wrong_store = SnapshotHead(snapshot_envelope(to_store=StoreId(9)), 3, bytes(16)).encode()
     for sent, told in (
-        (encode_frame(FrameKind.SNAPSHOT_HEAD, b"abc"), "the head of a snapshot has only 3 bytes"),
-        (chunk_frame(b"abc"), "where only the head of a snapshot may come"),
-        (wrong_store, "this is store 2, the snapshot is for store 9"),
+        (
+            PROGRESS_FRAME + encode_frame(FrameKind.SNAPSHOT_TRANSFER_HEAD, b"abc"),
+            "the head of a snapshot has only 3 bytes",
+        ),
+        (PROGRESS_FRAME + chunk_frame(b"abc"), "where only the head of a snapshot may come"),
+        (PROGRESS_FRAME + wrong_store, "this is store 2, the snapshot is for store 9"),
+        (wrong_store, "its sender runs an earlier release"),
     ):
         stream = await dial(rig)
         await stream.write([Hello(CLUSTER, ONE, TWO).encode(FrameKind.SNAPSHOT_HELLO)])
@@ -528,6 +540,17 @@ async def test_a_head_must_be_a_snapshot(rig: SnapshotRig, caplog: pytest.LogCap
         with pytest.raises(FrameError):
             await stream.read()
     assert rig.on_disk() == []
+
+
+async def test_a_receiver_with_a_lower_version_of_the_stream_is_sent_nothing(
+    rig: SnapshotRig, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr("flaredb.server.peers.server.SNAPSHOT_WELCOME", b"\2")
+    rig.send(Source([b"rows"]))
+    await eventually(lambda: rig.outcomes)
+    assert (rig.outcomes, rig.on_disk()) == ([False], [])
+    assert "its receiver runs an earlier release" in str([record.__dict__ for record in caplog.records])
 
 
 async def test_silence_after_the_welcome_ends_the_connection(tmp_path: Path) -> None:

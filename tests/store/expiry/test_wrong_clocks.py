@@ -15,9 +15,9 @@ ERRORS = pytest.mark.parametrize("error_ms", [2 * DAY_MS, -2 * DAY_MS])
 
 
 class Rig(Cluster):
-    """``errors`` are by store id; 0 is PD. ``pd`` is "new", "old" (it only gives timestamps) or "down"."""
+    """``errors`` are by store id; 0 is PD. ``pd`` is "up" or "down"."""
 
-    def __init__(self, stores, errors=None, pd="new"):
+    def __init__(self, stores, errors=None, pd="up"):
         self.errors, self.pd = errors or {}, pd
         self.start_ms = 1_700_000_000_000
         self.pd_clock = ClusterClock(1)
@@ -39,8 +39,8 @@ class Rig(Cluster):
         return effects
 
     def compare(self, asked):
-        if self.pd != "new":
-            return ClockHeard(None, self.wall_ms(0) * (self.pd == "old"))
+        if self.pd == "down":
+            return ClockHeard()
         self.pd_clock.advance(self.now_ms, self.wall_ms(0))
         self.pd_clock.hear(("store", asked.store_id), asked.report)
         return ClockHeard(self.pd_clock.report(("store", asked.store_id), asked.report))
@@ -66,7 +66,7 @@ class Rig(Cluster):
 
 @pytest.mark.thorough
 @ERRORS
-@pytest.mark.parametrize(("stores", "pd"), [(3, "new"), (3, "old"), (3, "down"), (1, "new"), (1, "old"), (1, "down")])
+@pytest.mark.parametrize(("stores", "pd"), [(3, "up"), (3, "down"), (1, "up"), (1, "down")])
 def test_a_leader_whose_clock_jumps_goes_by_the_cluster_time(stores, pd, error_ms):
     rig = Rig(stores)
     rig.put_for(b"before", DAY_MS)
@@ -82,7 +82,7 @@ def test_a_leader_whose_clock_jumps_goes_by_the_cluster_time(stores, pd, error_m
 
 @pytest.mark.thorough
 @ERRORS
-@pytest.mark.parametrize(("stores", "pd"), [(3, "new"), (3, "old"), (3, "down"), (1, "new"), (1, "old")])
+@pytest.mark.parametrize(("stores", "pd"), [(3, "up"), (3, "down"), (1, "up")])
 @pytest.mark.parametrize("wrong", [0, 1])
 def test_a_clock_that_is_wrong_from_the_start_deletes_nothing(stores, pd, wrong, error_ms):
     rig = Rig(stores, {wrong: error_ms}, pd)
@@ -105,7 +105,7 @@ def test_a_store_that_hears_no_other_clock_refuses_only_what_depends_on_the_time
     assert rig.get(rig.whole, b"plain") == b"v"
     assert isinstance(rig.get(rig.whole, b"k"), ServerIsBusy)
     assert isinstance(rig.ask(Write([(COMPARE_AND_SWAP, 0, b"k", None, b"taken")], 10)), ServerIsBusy)
-    rig.pd = "new"
+    rig.pd = "up"
     assert rig.get(rig.whole, b"k") == b"v"
 
 

@@ -20,10 +20,9 @@ from flaredb.store.placement.heartbeat import make_report
 from flaredb.store.placement.load import PERIODS, REPORTED_MAX
 from flaredb.store.placement.samples import SAMPLES_MAX, Sample, Sampler
 from flaredb.txn.clauses import Clauses, Take, ValueCondition
-from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvGet, Mutation, Op, Prewrite
+from flaredb.txn.commands import ConditionalWrite, KvGet, Mutation, Op, Prewrite
 from flaredb.wire.pd_convert import heartbeat_from_pb, heartbeat_to_pb
 from tests.store.harness import Cluster, put, region
-from tests.store.txn.test_checks import ABSENT
 
 FULL = CpuLoad(0.95, 3, 1, 7)
 WHOLE = region(1)
@@ -317,16 +316,6 @@ def test_a_small_quota_counts_as_the_whole_core():
     found = report(lambda rng: Get(0, key(rng.randrange(1_000))), cpu=CpuLoad(0.04, 0.001, 0.049, 7))
     assert found.is_saturated
     assert found.regions[0].cuts
-
-
-@pytest.mark.thorough
-def test_the_keys_a_second_count_a_transaction_once_however_it_commits():
-    commit = TxnWrite(Commit([key(1), key(2)], 1, 2), 30)
-    check = TxnRead(CheckReads(*ABSENT.bounds(), 2, checks=ABSENT))
-    one_phase = report(lambda _rng: transfer(1, 2)).regions[0]
-    two_phases = report(lambda rng: rng.choice((transfer(1, 2), commit, check)), at_once=150).regions[0]
-    assert one_phase.keys_per_s == pytest.approx(2 * 50 * 80 / 1.5, rel=0.1)
-    assert two_phases.keys_per_s == pytest.approx(one_phase.keys_per_s, rel=0.15)
 
 
 def test_a_regions_heartbeat_samples_the_keys_of_its_whole_minute_also_on_a_quiet_store():

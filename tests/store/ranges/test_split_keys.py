@@ -59,7 +59,7 @@ def piece_rows(cutter, keys):
 
 
 def of_size(rows):
-    return SizeCutter(CoprocessorConfig(region_split_size_bytes=rows * ROW_BYTES, batch_split_limit=1_000), True)
+    return SizeCutter(CoprocessorConfig(region_split_size_bytes=rows * ROW_BYTES, batch_split_limit=1_000))
 
 
 def by_size(keys):
@@ -67,7 +67,7 @@ def by_size(keys):
 
 
 def in_half(keys):
-    return cut(HalfCutter(True), list(map(encode_memcomparable, keys)))
+    return cut(HalfCutter(), list(map(encode_memcomparable, keys)))
 
 
 def by_load(keys):
@@ -119,7 +119,7 @@ def test_no_small_tenant_is_divided_whatever_its_name_and_keys(seed):
     rows = sorted(map(encode_memcomparable, keys))
     rows = sorted(rows + [version_key(row, ts) for row in rows for ts in range(rng.randrange(3))])
     cutter = of_size(400)
-    for bounds in (cut(cutter, rows), cut(HalfCutter(True), rows), by_load(sorted(keys))):
+    for bounds in (cut(cutter, rows), cut(HalfCutter(), rows), by_load(sorted(keys))):
         assert not divided(tenants, bounds)
     counts = piece_rows(cutter, rows)
     assert all(200 <= count <= 500 for count in counts[:-1])
@@ -128,7 +128,7 @@ def test_no_small_tenant_is_divided_whatever_its_name_and_keys(seed):
 
 
 @pytest.mark.parametrize("neighbours", [(), (b"a",), (b"z",), (b"a", b"z")])
-@pytest.mark.parametrize("new_cutter", [lambda: of_size(100), lambda: HalfCutter(True)], ids=["by_size", "in_half"])
+@pytest.mark.parametrize("new_cutter", [lambda: of_size(100), lambda: HalfCutter()], ids=["by_size", "in_half"])
 def test_no_cut_falls_among_the_versions_of_a_hot_key(new_cutter, neighbours):
     hot = sorted(version_key(encode_memcomparable(b"hot"), ts) for ts in range(1, 601))
     others = [version_key(encode_memcomparable(key + b"%02d" % at), 1) for key in neighbours for at in range(80)]
@@ -154,7 +154,7 @@ def test_a_bound_is_valid_between_raw_and_transactional_rows():
 )
 def test_ascending_and_random_keys_are_split_evenly(key_of):
     keys = sorted(encode_memcomparable(key_of(at)) for at in range(7_000))
-    for cutter, wanted in ((of_size(630), 630), (of_size(1_400), 1_400), (HalfCutter(True), 3_500)):
+    for cutter, wanted in ((of_size(630), 630), (of_size(1_400), 1_400), (HalfCutter(), 3_500)):
         cut(cutter, keys)
         assert all(abs(count - wanted) <= wanted / 8 for count in piece_rows(cutter, keys)[:-1])
 

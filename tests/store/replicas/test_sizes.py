@@ -9,7 +9,6 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, PUT_EXPIRING, Write
 from flaredb.model.keys import SAMPLES_END, SAMPLES_PREFIX, apply_state_key, sample_key
 from flaredb.model.orders import MergeInto, SplitOrder, SplitPolicy, TransferLeader
-from flaredb.raft import Message, MessageType
 from flaredb.sim.checks.samples import sample_errors
 from flaredb.store.replicas import byte_sample, resampling
 from flaredb.wire.records import dump_record, load_record
@@ -98,17 +97,6 @@ def test_a_split_reads_no_rows_and_pd_is_told(keys, counts):
     told = {each.heartbeat.region.id: each.heartbeat for each in made.await_leader(1).reports}
     assert told[R1].approximate_size_bytes == max(made.nodes[1].store.peers[R1].stats.size_bytes, 1)
     stays_true_through_a_restart(made, counts)
-
-
-def test_the_notice_of_sizes_from_a_leader_of_0_8_is_ignored():
-    made = filled()
-    store, context = made.await_leader(1).store, dump_record([1, [key(600)], [(1, 1), (2, 2)]])
-    peer = store.peers[R1]
-    to = follower_of(made, 1).id
-    store.outbox.add(peer, [Message(MessageType.MsgReadIndexResp, to, peer.meta.id, peer.term, context=context)])
-    made.split(made.newest(1), key(600))
-    await_regions(made, 2)
-    assert is_true(made)
 
 
 def test_splits_that_a_follower_applies_together():

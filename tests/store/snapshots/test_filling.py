@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from flaredb.engine.base import Pressure
@@ -106,17 +104,6 @@ def test_a_move_goes_on_if_the_last_notice_is_lost():
     made.drop = lambda envelope: type(from_envelope(envelope)) is FillingNotice
     finish(made, NEW)
     made.run_until(lambda: not lagging(made), VALID_ELECTIONS * ELECTION_MS + 2 * TICK_MS)
-
-
-def test_raft_ignores_a_notice_as_a_leader_of_0_2_does():
-    made = learner_that_installs()
-    notice = next(envelope.message for envelope in made.sent if type(from_envelope(envelope)) is FillingNotice)
-    node = made.leader_of(1).store.peers[R1].node
-    made.run_until(lambda: not node.has_ready())
-    for message in (notice, replace(notice, reject=False)):
-        node.step(message)
-    assert node.is_leader
-    assert not node.has_ready()
 
 
 def test_no_write_waits_for_a_transfer_to_a_voter_that_installs():

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from flaredb.model.commands import PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Write
 from flaredb.model.orders import ChangeKind
 from flaredb.model.region import Peer
+from flaredb.store.pd_link.generation import Generation
 from flaredb.txn import rows
 from tests.store.harness import CONFIG, Cluster, region
 
@@ -62,3 +63,12 @@ def test_restored_rows_and_snapshots_are_announced(cf, key, bulk_bytes):
     cluster.change(1, (ChangeKind.ADD_LEARNER_NODE, Peer(99, 4)))
     cluster.await_caught_up(1, Peer(99, 4))
     assert heard[4] == [[]]
+
+
+def test_every_later_process_tells_pd_too():
+    engine = Rig().leader.engine
+    first = Generation(engine, 1)
+    assert not first.process.has_expiring
+    first.note_expiring()
+    assert first.process.has_expiring
+    assert Generation(engine, 2).process.has_expiring

@@ -13,6 +13,7 @@ from flaredb.model.region import Peer
 from flaredb.store.txn import deciding
 from flaredb.store.txn.latches import Latches, Pending
 from flaredb.store.txn.region_txns import RETURN_MS
+from flaredb.store.txn.spans import load_spans
 from flaredb.txn import rows
 from flaredb.txn.answers import Deadlock, Locked
 from flaredb.txn.commands import (
@@ -296,3 +297,30 @@ def test_a_transaction_gives_up_in_the_step_that_grants_its_range():
     rig.do(release(holder))
     assert not rig.do(write(PessimisticRollback(ts, MAX_TS, [b"a"]))).errors
     assert not rig.answered(waiting).errors
+
+
+def test_tombstones_that_0_4_has_stored_as_a_list_become_fragments_with_the_next_range_delete(monkeypatch):
+    rig = Rig()
+    with monkeypatch.context() as patch:
+        patch.setattr("flaredb.store.txn.deciding.fragmenting", lambda _spans: [])
+        rig.put(b"k1", b"k2")
+        delete_range(rig)
+        rig.put(b"k1")
+    restart_all(rig)
+    rig.leader = rig.await_leader(1)
+    rig.put(b"a")
+    assert seen(rig) == [b"a", b"k1"]
+    assert not any(load_spans(node.engine, 1).is_fragmented for node in rig.live())
+    ts = rig.take_ts()
+    assert not rig.do(lock_range(ts, b"x", b"y", RangeMode.DELETE)).errors
+    assert rig.do(write(ResolveLock({ts: rig.take_ts()}))).error is None
+    rig.run_for(200)
+    assert all(load_spans(node.engine, 1).is_fragmented for node in rig.live())
+    assert seen(rig) == [b"a", b"k1"]
+
+
+def test_locks_that_protect_need_no_fragments():
+    rig = filled()
+    assert not rig.do(lock_range(rig.take_ts())).errors
+    rig.put(b"a")
+    assert not load_spans(rig.leader.engine, 1).is_fragmented

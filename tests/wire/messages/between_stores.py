@@ -16,7 +16,7 @@ from flaredb.wire import admin, backup_stream, entries, pd_states, states
 from flaredb.wire.peers.envelopes import Flat, RaftEnvelope
 from flaredb.wire.peers.frames import decode_envelopes
 from flaredb.wire.peers.messages import DeadlockFound, ExtraMessage, ReplicaNotice
-from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, FrameKind, Hello, Identity, encode_control_frames
+from flaredb.wire.peers.peer_stream import FRAME_HEAD_BYTES, Hello, Identity, encode_control_frames
 from flaredb.wire.peers.snapshot_stream import SnapshotHead, SnapshotTotals
 from flaredb.wire.peers.tagged import TAGS, decode_tagged
 from flaredb.wire.records import dump_record, load_record
@@ -27,7 +27,7 @@ from .samples import changed, records_in
 
 
 def _to_peer(message):
-    frames = encode_control_frames([message], takes_tagged=True)
+    frames = encode_control_frames([message])
     if type(message) in TAGS:
         return decode_tagged(frames[FRAME_HEAD_BYTES:])
     [arrived] = decode_envelopes(frames[FRAME_HEAD_BYTES:])
@@ -74,7 +74,7 @@ HEARTBEATS = Routes(
 
 def _head(head):
     frame = changed(head, envelope=changed(head.envelope, is_tombstone=False)).encode()
-    return SnapshotHead.decode(frame[FRAME_HEAD_BYTES:], FrameKind(frame[FRAME_HEAD_BYTES - 1]))
+    return SnapshotHead.decode(frame[FRAME_HEAD_BYTES:])
 
 
 def _with_snapshot(head):

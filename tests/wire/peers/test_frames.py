@@ -1,6 +1,5 @@
 """Encoding and decoding of Raft envelopes: every field is kept, and invalid bytes are refused."""
 
-import msgspec
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -109,14 +108,11 @@ def test_a_beat_is_the_envelope_of_a_heartbeat(is_answer: bool) -> None:
         assert getattr(decoded, name) == getattr(whole, name), name
 
 
-def test_a_beat_keeps_its_hibernate_flag_which_those_of_earlier_releases_do_not_have() -> None:
+def test_a_beat_keeps_its_hibernate_flag() -> None:
     hibernating = beat()
     hibernating.hibernate = True
     [decoded] = decode_envelopes(encode_envelopes([hibernating]))
     assert decoded == hibernating
-    fields = msgspec.msgpack.decode(encode_envelopes([hibernating])[1:])
-    older = msgspec.msgpack.encode(([], [fields[1][0][:-1]]))
-    assert decode_envelopes(bytes([ENVELOPES_VERSION]) + older) == [beat()]
 
 
 def test_a_flat_append_is_the_envelope_of_its_message() -> None:

@@ -33,8 +33,8 @@ class SilenceWatch:
     """Counts the silent polls of one connection and its successors."""
 
     def __init__(self, *, doubles: bool = True) -> None:
-        """``doubles``: back off, as control connections do. A store before 0.6 confirms only heartbeats, so with a
-        fixed timeout a large frame on a slow link would never arrive.
+        """``doubles``: back off, as control connections do. With a fixed timeout, a link that is slower than
+        that would never deliver anything.
 
         Data connections keep a fixed timeout. Their leader's heartbeats still arrive, so no election ends the wait,
         and each longer timeout would be a longer pause of its writes.

@@ -39,7 +39,7 @@ class SnapshotLimits:
     """Time for the snapshot's head to arrive, and for the response to it once it is the snapshot's turn."""
 
     queue_timeout_ms: int = 30_000
-    """How long a snapshot waits at its receiver for its turn. Senders of 0.2 give up sooner, and come again."""
+    """How long a snapshot waits at its receiver for its turn."""
 
     stall_timeout_ms: int = 30_000
     """A connection that makes no progress for this long is broken. There is no limit for a whole transfer."""

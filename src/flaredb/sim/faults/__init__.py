@@ -1,1 +1,1 @@
-"""What disturbs a run: crashes, partitions, wrong clocks, failing zones, upgrades and random moves of replicas."""
+"""What disturbs a run: crashes, partitions, wrong clocks, failing zones and random moves of replicas."""

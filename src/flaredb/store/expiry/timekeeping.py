@@ -36,8 +36,6 @@ from flaredb.wire.records import dump_record, load_record
 
 ASK_INTERVAL_MS = 2_000
 ASK_SOON_MS = 200
-TIMESTAMPS_AHEAD_MS = 3_000
-"""How far PD's timestamps are ahead of its clock after a restart."""
 
 SAVE_TIMESTAMP_MS = 10_000
 """While PD's timestamps are far ahead of the clock, the store saves one so often, for a PD that is rebuilt."""
@@ -55,8 +53,7 @@ class Timekeeping:
         self.is_known = True
         self.is_compared = False
         """False for a store without a wall clock: its rows expire by the monotonic one."""
-        self._asked_ms: int | None = None
-        """When the open call to PD began."""
+        self._is_asking = False
         self._next_ask_ms = self._upsets = self._pd_process = 0
         self._is_wrong = False
 
@@ -74,8 +71,8 @@ class Timekeeping:
         if not clock.is_agreed and liveness.is_cut_off:
             clock.wait_for_majority()  # PD may share this store's clock
         self.is_known = clock.is_known
-        if self._asked_ms is None and (now_ms >= self._next_ask_ms or clock.upsets != self._upsets):
-            self._asked_ms, self._upsets = now_ms, clock.upsets
+        if not self._is_asking and (now_ms >= self._next_ask_ms or clock.upsets != self._upsets):
+            self._is_asking, self._upsets = True, clock.upsets
             emit(AskClock(replace(clock.report(PD), timestamp_ms=self._timestamp_ms), self._store_id))
         return clock.time_ms
 
@@ -94,7 +91,7 @@ class Timekeeping:
 
     def on_heard(self, now_ms: int, heard: ClockHeard) -> None:
         """Take PD's response."""
-        clock, asked_ms, self._asked_ms = self.clock, self._asked_ms, None
+        clock, self._is_asking = self.clock, False
         if heard.report is not None:
             clock.hear(PD, heard.report)
             if heard.report.timestamp_ms >= self._timestamp_ms + SAVE_TIMESTAMP_MS:
@@ -102,9 +99,6 @@ class Timekeeping:
                 batch = self._engine.batch()
                 batch.put(CF_META, TIMESTAMP_KEY, dump_record(self._timestamp_ms))
                 self._engine.write(batch)
-        elif heard.timestamp_ms and asked_ms is not None:
-            latest_ms = heard.timestamp_ms + now_ms - asked_ms
-            clock.hear_roughly(PD, heard.timestamp_ms - TIMESTAMPS_AHEAD_MS, latest_ms)
         self._next_ask_ms = now_ms + (ASK_INTERVAL_MS if clock.is_known else ASK_SOON_MS)
         if heard.report is not None and heard.report.process != self._pd_process:
             self._pd_process = heard.report.process

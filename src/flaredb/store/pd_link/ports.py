@@ -65,11 +65,8 @@ class Pd(Protocol):
     async def compare_clocks(self, store_id: StoreId, report: ClockReport) -> ClockReport | None:
         """Send the store's clock report. Returns PD's; None if it has none."""
 
-    async def min_ts(self) -> int:
-        """A new timestamp."""
-
     async def store_timestamp(self) -> tuple[int, int, bytes, int]:
-        """A new timestamp, the GC safe point, and the key that verifies signed timestamps, or b""."""
+        """A new timestamp, the GC safe point, and the key that verifies signed timestamps, and the spare ones."""
 
     async def gc_safe_point(self) -> int:
         """The timestamp below which old versions may be removed."""

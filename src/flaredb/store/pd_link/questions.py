@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from flaredb.model.pd_errors import PdError, PdRefused
-from flaredb.model.timestamps import LOGICAL_BITS
+from flaredb.model.pd_errors import PdError
 from flaredb.store.messages import (
     AskClock,
     AskSplit,
@@ -40,13 +39,8 @@ async def ask(pd: Pd, question: Question, submit: Callable[[Input], None]) -> No
 
 
 async def _clock(pd: Pd, question: AskClock) -> ClockHeard:
-    """A PD before 0.3.0 refuses to compare clocks. Then a timestamp tells its time."""
     with suppress(PdError):
-        with suppress(PdRefused):
-            report = await pd.compare_clocks(question.store_id, question.report)
-            if report is not None:
-                return ClockHeard(report)
-        return ClockHeard(timestamp_ms=await pd.min_ts() >> LOGICAL_BITS)
+        return ClockHeard(await pd.compare_clocks(question.store_id, question.report))
     return ClockHeard()
 
 

@@ -140,7 +140,7 @@ def _check_force(store: StoreState, peer: Peer, order: ForceSoleMember) -> None:
     if has_majority(region, {meta.store_id for meta in region.peers} - set(order.lost_stores)):
         raise ChangeRefused(region.id, "a majority of them is not on the lost stores; start the others")
     if peer.is_leader or peer.hears_leader():
-        reason = "it has a leader, or had one a moment ago; try again in some seconds"  # 0.6's ctl goes by these words
+        reason = "it has a leader, or had one a moment ago; try again in some seconds"
         raise ChangeRefused(region.id, reason, is_temporary=True)
 
 

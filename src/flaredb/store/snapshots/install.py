@@ -117,7 +117,7 @@ def begin_install(peer: Peer, snapshot: Snapshot, engine: Engine, batch: WriteBa
     write_region(after, batch)
     stage_safe_point(peer.parts.read_times, decode_snapshot_safe_point(snapshot.data), batch)
     batch.put(CF_META, install_key(after.id), encode_install(file.name))
-    peer.parts.index.add_missing([(after.start_key, after.end_key)], batch)  # an earlier release may do step 2
+    peer.parts.index.add_missing([(after.start_key, after.end_key)], batch)  # until step 2 has indexed the rows
     peer.set_region(after)
     peer.jump_to(snapshot.metadata.index)
     return InstallBegun(peer, before, after, replaced)

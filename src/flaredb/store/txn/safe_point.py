@@ -33,7 +33,7 @@ def stage_safe_point(times: ReadTimes, safe_point: int, batch: WriteBatch) -> No
 
 
 def collection_mark(command: CollectGarbage) -> Operation:
-    """What ends a log entry that removes garbage. It deletes a row that cannot exist, so earlier releases can apply it.
+    """What ends a log entry that removes garbage. It deletes a row that cannot exist, so it changes nothing.
 
     Its key lies near the collected ones, so that it does not widen the engine's table files.
     """

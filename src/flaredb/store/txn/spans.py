@@ -1,7 +1,7 @@
 """How a region's range locks and range tombstones are stored (ADR 68). Splits, merges and snapshots pass them on.
 
-The list that 0.4 keeps is one record. Once the spans are fragmented, that record is only a mark, and each span has a
-row behind it.
+They begin as a list in one record, the only form of 0.4. Once the spans are fragmented, that record
+is only a mark, and each span has a row behind it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from flaredb.txn.spans import Span, Spans, from_stored, to_stored
 from flaredb.wire.records import dump_record, load_record
 
 FRAGMENTED = b"\x02"
-"""The mark: a record of version 2, which 0.4 does not take for a list."""
+"""The mark: a record of version 2, while a list has version 1."""
 
 _NO_ROWS = Spans(is_fragmented=True)
 

@@ -79,7 +79,7 @@ def stage_gap(
 
 def restore_mark(operations: Sequence[Operation]) -> Operation:
     """What ends a log entry with the rows of a restore, which otherwise look like commits: it deletes a row that cannot
-    exist, so it changes nothing, also on stores of FlareDB 0.2."""
+    exist, so it changes nothing."""
     last = next(each for each in reversed(operations) if each[1] in TXN_CFS)
     return DELETE, TXN_HISTORY, (split_key(last[1], last[2]) if last[0] == PUT else b"") + b"\x00"
 

@@ -690,14 +690,13 @@ class CpuLoad(_message.Message):
     def __init__(self, load: _Optional[float] = ..., idle_cores: _Optional[float] = ..., used_cores: _Optional[float] = ..., cores_id: _Optional[int] = ..., regions: _Optional[_Iterable[_Union[RegionLoad, _Mapping]]] = ..., step_share: _Optional[float] = ..., paused_ms: _Optional[int] = ...) -> None: ...
 
 class RegionLoad(_message.Message):
-    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle", "keys_per_s", "secondary_share", "replica_read_share")
+    __slots__ = ("region_id", "version", "load", "write_share", "cuts", "obstacle", "secondary_share", "replica_read_share")
     REGION_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LOAD_FIELD_NUMBER: _ClassVar[int]
     WRITE_SHARE_FIELD_NUMBER: _ClassVar[int]
     CUTS_FIELD_NUMBER: _ClassVar[int]
     OBSTACLE_FIELD_NUMBER: _ClassVar[int]
-    KEYS_PER_S_FIELD_NUMBER: _ClassVar[int]
     SECONDARY_SHARE_FIELD_NUMBER: _ClassVar[int]
     REPLICA_READ_SHARE_FIELD_NUMBER: _ClassVar[int]
     region_id: int
@@ -706,10 +705,9 @@ class RegionLoad(_message.Message):
     write_share: float
     cuts: _containers.RepeatedCompositeFieldContainer[LoadCut]
     obstacle: int
-    keys_per_s: float
     secondary_share: float
     replica_read_share: float
-    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ..., keys_per_s: _Optional[float] = ..., secondary_share: _Optional[float] = ..., replica_read_share: _Optional[float] = ...) -> None: ...
+    def __init__(self, region_id: _Optional[int] = ..., version: _Optional[int] = ..., load: _Optional[float] = ..., write_share: _Optional[float] = ..., cuts: _Optional[_Iterable[_Union[LoadCut, _Mapping]]] = ..., obstacle: _Optional[int] = ..., secondary_share: _Optional[float] = ..., replica_read_share: _Optional[float] = ...) -> None: ...
 
 class LoadCut(_message.Message):
     __slots__ = ("key", "left", "right")
