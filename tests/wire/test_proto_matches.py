@@ -129,6 +129,7 @@ OWN = {
     "pdpb.TsoResponse 1002 proxy string",
     "pdpb.TsoResponse 1003 unguarded_ms uint32",
     "pdpb.TsoResponse 1004 has_new_member bool",
+    "pdpb.GetMembersResponse 1001 release string",
     "pdpb.GetMinTSResponse 1001 signing_key bytes",
     "pdpb.GetMinTSResponse 1002 gc_safe_point uint64",
     "pdpb.GetMinTSResponse 1003 spare uint32",

@@ -27,7 +27,7 @@ class StoreIdent(msgspec.Struct, array_like=True, frozen=True):
 
 
 StoredSize = tuple[_Count, _Count, float, int]
-"""(bytes, keys, 0.0, 0). Releases 0.5 to 0.8 keep the state of their own estimate in the last two."""
+"""(bytes, keys, 0.0, 0). Records of 0.5 to 0.8 have the state of their own estimate in the last two."""
 
 _Step = Annotated[int, msgspec.Meta(gt=0)]
 

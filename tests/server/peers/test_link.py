@@ -15,7 +15,7 @@ from flaredb.server.listening import ConnectionLimits
 from flaredb.server.peers.link import PeerCounters, PeerLinkLimits, PeerLinks, PeerServer
 from flaredb.server.peers.silence import SilenceWatch
 from flaredb.wire.peers.envelopes import RaftEnvelope
-from flaredb.wire.peers.peer_stream import Hello
+from flaredb.wire.peers.peer_stream import WELCOME_BODY, FrameKind, Hello, encode_frame
 from tests.patience import HANG_S
 from tests.server.pd_rig import kept_port
 
@@ -191,7 +191,7 @@ async def test_a_full_write_buffer_drops_appends(net: Net) -> None:
     release = asyncio.Event()
 
     async def never_reads(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(b"\0\0\0\1\2")
+        writer.write(encode_frame(FrameKind.WELCOME, WELCOME_BODY))
         await release.wait()
         writer.close()
 

@@ -28,6 +28,7 @@ from flaredb.wire.peers.frames import FrameError
 from flaredb.wire.peers.peer_stream import FrameKind, Hello, encode_frame
 from flaredb.wire.peers.snapshot_stream import (
     PROGRESS_FRAME,
+    SNAPSHOT_WELCOME,
     SnapshotHead,
     SnapshotTotals,
     encode_chunk_head,
@@ -276,7 +277,7 @@ async def test_a_sender_that_hangs_does_not_hold_its_place(tmp_path: Path) -> No
 @pytest.mark.thorough
 async def test_a_receiver_that_hangs_does_not_hold_the_senders_place(rig: SnapshotRig, tmp_path: Path) -> None:
     async def welcome_then_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.write(encode_frame(FrameKind.WELCOME))
+        writer.write(encode_frame(FrameKind.WELCOME, SNAPSHOT_WELCOME))
         await reader.readuntil(b"the region")
         writer.write(encode_frame(FrameKind.SNAPSHOT_GO_AHEAD))
         await hung.wait()

@@ -47,7 +47,8 @@ _OF_NOTICES = because("only the encoded form of a notice has it", "RaftEnvelope.
 
 PEERS = Routes(
     {RaftEnvelope: _envelope, **dict.fromkeys(_EXTRA, _to_peer), Hello: _as_frame, Identity: _as_frame},
-    stays=_OF_NOTICES | because("only PD is told", "StoreProcess.release used has_default_host boot_id host_name"),
+    stays=_OF_NOTICES
+    | because("only PD is told", "StoreProcess.release has_expiring has_default_host boot_id host_name"),
     given={"Message.msg_type": [MessageType.MsgAppend, MessageType.MsgRequestVote]},
     fit={DeadlockFound: lambda it: changed(it, cycle=it.cycle * 2)},
 )
@@ -105,7 +106,7 @@ LOG_ENTRIES = Routes(
     | because(
         "a new leader of PD learns it from the next heartbeat",
         "StoreMeta.last_heartbeat_ns",
-        "StoreProcess.used has_default_host boot_id host_name",
+        "StoreProcess.has_expiring has_default_host boot_id host_name",
     ),
 )
 
