@@ -5,7 +5,6 @@
 from contextlib import closing
 from random import Random
 
-import msgspec
 import pytest
 
 from flaredb.backup import last_changes
@@ -14,29 +13,17 @@ from flaredb.backup.outcomes import holds
 from flaredb.backup.segments import Segment, write_segment
 from flaredb.txn.commits import Commits, ReadCommits
 from flaredb.wire.commit_calls import decode_commits, encode_commits, encode_request, read_commits
-from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from tests.backup.shop import LONG
 from tests.backup.test_expiring import db  # noqa: F401
 from tests.backup.test_moments import Log
 from tests.backup.test_restore import cluster, shop  # noqa: F401
 
 
-class ReadOfTheFormerRelease(msgspec.Struct, array_like=True, tag="read"):
-    ts: int
-    after: tuple[int, int, bytes]
-    with_old: bool
-    size_bytes_max: int
-    pushed: dict[int, int]
-
-
-def test_the_former_release_and_this_one_understand_each_others_reads():
+def test_ranges_cross_the_wire():
     request = encode_request(ReadCommits(9, b"a", b"b", with_ranges=True))[1]
     assert read_commits(request, None).command.with_ranges
-    request.data = msgspec.msgpack.encode(msgspec.msgpack.decode(request.data, type=ReadOfTheFormerRelease))
-    assert read_commits(request, None).command == ReadCommits(9, b"a", b"b")
 
     plain, with_range = Commits(stamp=3), Commits(deleted=[(8, 7, b"a", b"")])
-    assert len(msgspec.msgpack.decode(pb.RawCoprocessorResponse.FromString(encode_commits(plain)).data)) == 7
     assert [decode_commits(encode_commits(each)) for each in (plain, with_range)] == [plain, with_range]
 
 

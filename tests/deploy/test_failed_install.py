@@ -17,11 +17,11 @@ from flaredb.local.store_directories import check
 from flaredb.server.settings.toml_file import read_toml
 from tests.deploy.machine import PYTHON, Machine
 from tests.marks import nightly_after
+from tests.releases.commits import LAST, RELEASES
 from tests.tidy.sources import ROOT
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs GNU's commands")
 
-RELEASE_0_9 = "46d2d80b"
 FAULTS = ("exit 1", "kill -TERM $script", "kill -KILL $script; exit 1")
 
 
@@ -153,11 +153,11 @@ def write_wheel(directory: Path, version: str, needs: str = "") -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("first", nightly_after(1, ["0.9", "today"]))
+@pytest.mark.parametrize("first", nightly_after(1, ["last", "today"]))
 def test_upgrades_and_going_back_with_the_real_pip(tmp_path: Path, first: str) -> None:
     machine = Machine(tmp_path)
-    of_0_9 = subprocess.check_output(["git", "show", f"{RELEASE_0_9}:deploy/systemd/install.sh"], cwd=ROOT, text=True)
-    scripts = {"0.9": of_0_9, "today": (ROOT / "deploy/systemd/install.sh").read_text()}
+    last = subprocess.check_output(["git", "show", f"{RELEASES[LAST]}:deploy/systemd/install.sh"], cwd=ROOT, text=True)
+    scripts = {"last": last, "today": (ROOT / "deploy/systemd/install.sh").read_text()}
     shutil.rmtree(machine.opt)
     machine.has(python3=f'exec {sys.executable} "$@"')
 
@@ -177,6 +177,6 @@ def test_upgrades_and_going_back_with_the_real_pip(tmp_path: Path, first: str) -
     assert install("today", "3") == (False, "2")
     machine.has(systemctl="")
     assert install("today", "1") == (True, "1")
-    assert install("0.9", "0") == (True, "0")
+    assert install("last", "0") == (True, "0")
     programs = itertools.chain((machine.opt / "bin").iterdir(), [machine.opt / "pyvenv.cfg"])
     assert not [file for file in programs if not file.is_symlink() and ".flaredb-install" in file.read_text()]

@@ -2,10 +2,10 @@
 
 import pytest
 
+from flaredb import __version__
 from flaredb.cli.serving import serve
 from flaredb.local.supervisor import is_removed
 from flaredb.model.cluster import StoreProcess, StoreState
-from flaredb.model.features import STORE_VERSION, Feature
 from flaredb.model.pd_errors import PdStoreTombstone
 from flaredb.pd.cluster.messages import PdError, PdErrorKind, PutStore
 from tests.pd.helpers import store
@@ -16,9 +16,8 @@ from tests.pd.rig import Rig
 def test_a_store_that_is_only_too_old_is_started_again(tmp_path, state):
     rig = Rig(())
     rig.store(1, state=state)
-    rig.stores.put(PutStore(store(2, STORE_VERSION), StoreProcess(1, 1, used=frozenset([Feature.FRAGMENTS]))), 0)
     with pytest.raises(PdError) as refusal:
-        rig.stores.put(PutStore(store(1)), 0)
+        rig.stores.put(PutStore(store(1), StoreProcess(1, 1, "0.10.0" if state == StoreState.UP else __version__)), 0)
     assert refusal.value.kind is PdErrorKind.STORE_TOMBSTONE
 
     def run(_settings):

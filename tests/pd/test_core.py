@@ -6,6 +6,7 @@ from flaredb.engine.base import EngineFailed
 from flaredb.model.cluster import NodeState, SplitIds, StoreStats
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer
+from flaredb.model.releases import STORE_VERSION
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import (
@@ -253,7 +254,7 @@ def test_heartbeat_of_a_store_tells_it_the_clusters_version() -> None:
     driver = bootstrapped()
     assert driver.ask(PutStore(store(3, version="6.5.2"))) is None
     stats = StoreStats(StoreId(3), capacity_bytes=100)
-    assert driver.ask(ReportStore(stats)) == StoreOrders("6.5.0", NodeState.SERVING)
+    assert driver.ask(ReportStore(stats)) == StoreOrders(STORE_VERSION, NodeState.SERVING)
     view = driver.ask(GetStore(StoreId(3)))
     assert isinstance(view, StoreView)
     assert view.stats is stats

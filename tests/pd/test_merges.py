@@ -186,18 +186,6 @@ def test_no_merge_begins_while_the_leaders_store_does_not_hear_a_replica():
     assert merges(made) == [False, False]
 
 
-def test_no_region_is_merged_while_a_store_may_not_know_merges() -> None:
-    made = rig()
-    report(made, 1)
-    report(made, 2)
-    hear(made, NOW_MS + HOUR_MS)
-    assert planned(made, 1) is not None
-    store = made.stores.get(StoreId(4))
-    for release in ("", "0.0.9", "unknown"):
-        store.meta = replace(store.meta, process=StoreProcess(1, 1, release))
-        assert planned(made, 1) is None
-
-
 def test_its_replicas_move_to_the_neighbours_stores_first() -> None:
     made = rig()
     source, target = report(made, 1, (1, 2, 3)), report(made, 2, (2, 3, 4), leader=4)

@@ -344,7 +344,7 @@ def test_a_report_of_another_range_or_with_a_key_outside_is_not_followed():
         assert decided(cluster(), [replace(READS, cuts=(Cut(key, 0.5, 0.5),))]) is None
 
 
-def test_a_store_of_0_3_is_not_split_by_load():
+def test_a_store_that_reports_no_cpu_time_is_not_split_by_load():
     rig = cluster()
     test_merges.report(rig, 1, keys_per_s=90_000, keys=10_000)
     assert decided(rig, [], {1: None}) is None

@@ -16,7 +16,6 @@ from flaredb.pd.cluster.region_loads import (
 )
 from flaredb.pd.cluster.state import PdState
 from flaredb.wire.pd_states import KeptLoadRecord, LoadRecord
-from flaredb.wire.records import dump_record, load_record
 from tests.pd.helpers import WALL_MS
 from tests.pd.rig import Rig
 
@@ -141,10 +140,6 @@ def test_a_load_without_a_plausible_time_is_kept_from_now_on_but_only_once(row):
     for is_kept in True, False:
         pd.elect()
         assert pd.is_kept_after(KEPT_MS // 2) == is_kept
-
-
-def test_0_9_reads_the_rows_of_kept_loads():
-    assert load_record(dump_record(KeptLoadRecord(0.8, 0.0, 1, 2, 3, needs_bounds=True)), LoadRecord) == LOAD
 
 
 def test_few_loads_that_were_given_up_are_saved():

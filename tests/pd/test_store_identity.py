@@ -7,11 +7,10 @@ from typing import Any
 import pytest
 
 from flaredb.model.cluster import StoreProcess, StoreStats
-from flaredb.model.features import Feature
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import Called, Note, PdErrorKind, PutStore, ReportRegion, ReportStore, Sync, SyncDone
-from flaredb.pd.cluster.schedule_messages import BuryStores, GetStoreStatus, ListOperators, RemoveStore
+from flaredb.pd.cluster.schedule_messages import GetStoreStatus, ListOperators, RemoveStore
 from tests.pd.helpers import Driver, cluster_of, heartbeat, store
 
 STORE_3 = StoreId(3)
@@ -200,42 +199,3 @@ def test_a_registration_that_pd_forgot_is_taken_from_the_heartbeat() -> None:
     register(driver, 4, 11)
     assert not isinstance(report(driver, 7, 22), Exception)
     assert status(driver, 3).meta.process == StoreProcess(7, 22)
-
-
-@pytest.mark.parametrize("by_heartbeat", [True, False])
-@pytest.mark.parametrize(
-    ("feature", "old", "new", "release"),
-    [
-        (Feature.EXPIRING_VERSIONS, "6.5.0", "6.5.1", "0.3"),
-        (Feature.RANGE_LOCKS, "6.5.1", "6.5.2", "0.4"),
-        (Feature.FRAGMENTS, "6.5.2", "6.5.3", "0.5"),
-    ],
-)
-def test_older_stores_are_refused_once_a_feature_is_in_the_data(by_heartbeat, feature, old, new, release) -> None:
-    driver = living_cluster()
-    for store_id in (1, 2, 3):
-        assert driver.ask(PutStore(store(store_id, new), process=StoreProcess(1, 7))) is None
-    for version in (old, new):
-        assert driver.ask(PutStore(store(2, version))) is None, "going back is possible"
-    process = StoreProcess(1, 7, used=frozenset([feature]))
-    if by_heartbeat:
-        driver.ask(ReportStore(StoreStats(StoreId(1)), process))
-    else:
-        driver.ask(PutStore(store(1, new), process=process))
-    driver = driver.restart()
-    for store_id in (2, 9):
-        assert f"start FlareDB {release} or newer" in driver.ask(PutStore(store(store_id, old))).message
-    assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == new
-    assert driver.ask(PutStore(store(9, new))) is None
-
-
-def test_the_clusters_version_rises_when_the_last_old_store_is_removed() -> None:
-    driver = living_cluster()
-    for store_id, version in ((1, "6.5.1"), (2, "6.5.1"), (3, "6.5.1"), (9, "6.5.0")):
-        assert driver.ask(PutStore(store(store_id, version))) is None
-    assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.0"
-    driver.now_ms += 60_000
-    beat(driver, 1, 2, 3)
-    assert driver.ask(BuryStores((StoreId(9),))) is None
-    assert driver.ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.1"
-    assert driver.restart().ask(ReportStore(StoreStats(STORE_3))).cluster_version == "6.5.1"

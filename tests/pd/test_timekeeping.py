@@ -5,7 +5,6 @@ from random import Random
 import pytest
 
 from flaredb.model.clocks import PD, ClockReport, ClusterClock
-from flaredb.model.cluster import StoreStats
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster import messages as m
 from flaredb.pd.cluster.config import PdConfig
@@ -149,15 +148,6 @@ def test_a_rebuilt_pd_goes_on_above_the_timestamps_that_stores_remember():
     assert lost.timestamp_ms() <= rebuilt.timestamp_ms() < told_ms + HOUR_MS
 
 
-def test_heartbeats_of_stores_before_0_3_outvote_pd():
-    rig = Rig()
-    rig.errors[0] = DAY_MS
-    rig.restart()
-    for number in rig.stores:
-        rig.ask(m.ReportStore(StoreStats(number, interval_end_s=rig.true_ms // 1_000)))
-    assert rig.timestamp_ms() == rig.true_ms
-
-
 @pytest.mark.parametrize("how", ["all clocks jump", "suspended", "PD is down"])
 def test_after_a_long_time_owners_can_renew_their_barriers_and_then_gc_goes_on(how):
     rig = Rig()
@@ -260,15 +250,6 @@ def test_members_that_start_on_one_wrong_machine_do_not_change_the_time_of_store
         rig.run(2_000, heard)
         assert rig.stores[1].time_ms == rig.true_ms
     assert leader.time_ms == rig.true_ms
-
-
-def test_old_stores_do_not_give_a_wrong_machine_the_majority():
-    rig = Rig((1, 2, 2, 3))
-    rig.errors = {1: DAY_MS, 2: DAY_MS}
-    rig.run(30_000, heard=[1])
-    for number in (3, 2):
-        rig.ask(m.ReportStore(StoreStats(number, interval_end_s=(rig.true_ms + rig.errors.get(number, 0)) // 1_000)))
-    assert rig.timestamp_ms() == rig.true_ms
 
 
 def test_a_store_that_hears_other_machines_does_not_follow_a_vote_of_its_own_machine():

@@ -18,7 +18,7 @@ from flaredb.wire.records import StateCorrupted
 
 def test_a_directory_names_its_format_and_the_version_that_used_it(tmp_path: Path) -> None:
     claim_format(tmp_path / "new")
-    assert (tmp_path / "new" / VERSION_FILE).read_text() == f"format 2\nFlareDB {__version__}\n"
+    assert (tmp_path / "new" / VERSION_FILE).read_text() == f"format {FORMAT}\nFlareDB {__version__}\n"
     claim_format(tmp_path / "new")
 
 
@@ -55,8 +55,3 @@ def test_a_directory_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(EngineError, match=r"file/data: cannot open: .*Not a directory"):
         claim_format(tmp_path / "file" / "data")
-
-
-def test_a_format_is_never_lowered(tmp_path: Path) -> None:
-    assert [claim_format(tmp_path), claim_format(tmp_path, 3), claim_format(tmp_path)] == [2, 3, 3]
-    assert check_format(tmp_path) == 3

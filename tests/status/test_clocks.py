@@ -14,7 +14,8 @@ def facts_of(group):
     until_ms = group.now_ms + 3_000
     group.run_until(lambda: group.now_ms >= until_ms)
     member = group.await_leader().member
-    found = decode_clocks({"time": 0, "wrong": wrong_clocks(member, member.core.time.clock)})
+    wrong = wrong_clocks(member, member.core.time.clock)
+    found = decode_clocks({"time": 0, "wrong": wrong, "timestamps_ahead_seconds": 0})
     return ClusterFacts(
         (StoreFacts(1),), (RegionFacts(1, (1,), leader=1),), replicas_wanted=1, wrong_clocks=found.wrong
     )

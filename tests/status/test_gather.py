@@ -18,30 +18,49 @@ import pytest
 
 from flaredb.cli.main import main
 from flaredb.local.ports import PortPicker
-from flaredb.status.facts import Move, Reach, RegionFacts
+from flaredb.server.pd.pages.roll_call import RollCallPages
+from flaredb.status.facts import Move, RegionFacts
 from flaredb.status.gather import ended_ages, gather, region_of, store_of, unowned_keys
-from flaredb.status.older_servers import reaches
 from flaredb.status.pd_answers import (
     Store,
     decode_region,
     decode_store,
 )
-from flaredb.status.pd_http import Pd, PdRefused
-from flaredb.status.store_pages import Page, ask_store, ask_stores, is_own_host, status_addresses
+from flaredb.status.pd_http import NO_ROLL_CALL, Pd, PdRefused
+from flaredb.status.store_pages import ask_store, ask_stores, is_own_host, status_addresses
 from flaredb.status.verdict import judge
+from tests.cli.rig import run as run_command
 from tests.server.order_rig import OrderRig, running_rig
 from tests.server.pd_rig import running_pd
 
 NOW_S = 1_700_000_000.0
-MOVE = (
-    "balance-region {mv peer: store [1] to [4]} (kind:region, region:2(5, 3), createAt:2023-11-14 22:13:20.000 +0000 "
-    "UTC, startAt:2023-11-14 22:13:20.010 +0000 UTC, currentStep:1, size:32, steps:[0:{add learner peer 9 on store 4}, "
-    "1:{promote learner peer 9 on store 4 to voter}], timeout:[600s, 600s])"
-)
+MOVE = {
+    "region_id": 2,
+    "desc": "balance-region",
+    "brief": "mv peer: store [1] to [4]",
+    "kind": "region",
+    "steps": ["add learner peer 9 on store 4", "promote learner peer 9 on store 4 to voter"],
+    "current_step": 1,
+    "stalled_seconds": 0,
+}
+NO_BACKUPS = {
+    **dict.fromkeys(("place", "error", "log_error", "forked_place"), ""),
+    **dict.fromkeys(("newest_at", "next_at", "running_since", "window_seconds", "saved_until", "log_lacks_base"), 0),
+    "restores": [],
+}
+NOTHING_TO_TELL = {
+    "/roll-call": {"stores": [], "members": []},
+    "/clocks": {"time": NOW_S, "wrong": [], "timestamps_ahead_seconds": 0},
+    "/backups": NO_BACKUPS,
+    "/holds": [],
+    "/stores/damage": [],
+    "/rights/conflicts": [],
+    "/gc/safepoint": {"service_gc_safe_points": []},
+}
 
 
-def ended(kind: str, at: str, outcome: str) -> str:
-    return MOVE.replace("kind:region", f"kind:{kind}") + f" (finishAt:{at} +0000 UTC, duration:2.5s, {outcome})"
+def ended(kind: str, at: str, status: str) -> dict[str, Any]:
+    return MOVE | {"kind": kind, "finish_time": f"{at}Z", "status": status}
 
 
 class CannedPd(Pd):
@@ -49,7 +68,7 @@ class CannedPd(Pd):
 
     def __init__(self, pages: dict[str, Any]) -> None:
         super().__init__("127.0.0.1:2379")
-        self.pages = pages
+        self.pages = NOTHING_TO_TELL | pages
 
     def now_s(self) -> float:
         return NOW_S
@@ -93,7 +112,7 @@ def test_facts_of_a_cluster() -> None:
             {
                 "/stores": {"stores": [a_store(4, version="6.5.0").raw, a_store(1).raw]},
                 "/regions": {"regions": [{"id": 2, "peers": [{"id": 9, "store_id": 4, "role_name": "Voter"}]}]},
-                "/operators": [MOVE, "what cannot be read"],
+                "/operators": [MOVE],
                 "/operators/records": [ended("replica,region", "2023-11-14 22:13:08", "SUCCESS")],
                 "/config/schedule": {"max-store-down-time": "1h30m", "halt-scheduling": "true"},
                 "/config/replicate": {"max-replicas": 5},
@@ -131,27 +150,13 @@ ENDED = [
     ("a region was moved for balance", ended("region", "2023-11-14 22:13:10", "SUCCESS"), [10.0]),
     ("a leader moved: no data did", ended("leader", "2023-11-14 22:13:10", "SUCCESS"), []),
     ("a region was split", ended("admin,split", "2023-11-14 22:13:10", "SUCCESS"), []),
-    ("a move that failed", ended("region", "2023-11-14 22:13:10", "TIMEOUT: no order was obeyed"), []),
-    ("another PD's line without an outcome", ended("region", "2023-11-14 22:13:10", "").replace(", )", ")"), [10.0]),
-    ("nothing that one can read", "what is this", []),
+    ("a move that failed", ended("region", "2023-11-14 22:13:10", "TIMEOUT"), []),
 ]
 
 
-@pytest.mark.parametrize(("case", "line", "ages"), ENDED, ids=[row[0] for row in ENDED])
-def test_moves_that_ended_well(case: str, line: str, ages: list[float]) -> None:
-    assert list(ended_ages([line], NOW_S)) == ages
-
-
-@pytest.mark.parametrize(("status", "ages"), [("SUCCESS", [10.0]), ("TIMEOUT", [])])
-def test_only_an_older_pd_is_asked_for_lines(monkeypatch, status: str, ages: list[float]) -> None:
-    pd, line = CannedPd({}), ended("region", "2023-11-14 22:13:10", status)
-    shown = {"region_id": 2, "desc": "", "brief": "", "kind": "region", "steps": ["add"], "current_step": 1}
-    shown |= {"status": status, "finish_time": "2023-11-14T22:13:10Z"}
-    monkeypatch.setattr(pd, "get", lambda path: [shown if path.endswith("object=true") else line])
-    assert pd.operator_objects() == pd.operator_objects(0) == [line]
-    shown["stalled_seconds"] = 0
-    assert pd.operator_objects() == pd.operator_objects(0) == [shown]
-    assert list(ended_ages([shown], NOW_S)) == ages
+@pytest.mark.parametrize(("case", "operator", "ages"), ENDED, ids=[row[0] for row in ENDED])
+def test_moves_that_ended_well(case: str, operator: dict[str, Any], ages: list[float]) -> None:
+    assert list(ended_ages([operator], NOW_S)) == ages
 
 
 def peer(store_id: int, role: str = "Voter") -> dict[str, Any]:
@@ -257,22 +262,6 @@ def test_store_that_was_never_heard() -> None:
     assert not store_of(item, {}, NOW_S).was_heard
 
 
-YES, NO, SILENT = Page("ok", answered=True), Page(refused=True), Page(why="no answer within 2.5 s")
-PROOFS: list[tuple[str, dict[int, Page], tuple[str, ...], Reach]] = [
-    ("it answers", {1: YES}, ("pd",), Reach.ANSWERS),
-    ("nobody listens, while another store answers", {1: NO, 2: YES}, ("pd",), Reach.GONE),
-    ("nobody listens, on PD's own host", {1: NO}, ("h1",), Reach.GONE),
-    ("nobody listens anywhere: this may be the wrong place to look from", {1: NO, 2: NO}, ("pd",), Reach.UNKNOWN),
-    ("it is silent: a network may be between", {1: SILENT, 2: YES}, ("h1",), Reach.UNKNOWN),
-    ("it was not asked", {2: YES}, ("pd",), Reach.UNKNOWN),
-]
-
-
-@pytest.mark.parametrize(("case", "pages", "pd_hosts", "reach"), PROOFS, ids=[row[0] for row in PROOFS])
-def test_what_silence_proves(case: str, pages: dict[int, Page], pd_hosts: tuple[str, ...], reach: Reach) -> None:
-    assert reaches([a_store(1, "h1:20180"), a_store(2, "h2:20180")], pages, pd_hosts)[1] == reach
-
-
 def test_loopback_addresses_are_asked_on_that_machine_only() -> None:
     listed = [a_store(1, "127.0.0.1:20180"), a_store(2, "h2:20180"), a_store(3)]
     assert status_addresses(listed, ("10.0.0.1",)) == {2: "h2:20180"}
@@ -320,7 +309,7 @@ def test_stores_that_do_not_answer() -> None:
         silent = f"127.0.0.1:{mute.getsockname()[1]}"
         gone = f"127.0.0.1:{PortPicker().pick()}"
         pages = ask_stores({2: gone, 3: silent}, "/status", timeout_s=0.2)
-    assert (pages[2].refused, pages[3].refused) == (True, False)
+    assert pages[2].why == "nothing is listening there"
     assert pages[3].why == "no answer within 0.2 s"
 
 
@@ -378,6 +367,16 @@ def test_pd_that_does_not_answer() -> None:
     code, out, err = run("-u", f"127.0.0.1:{PortPicker().pick()}", "-o", "table")
     assert (code, err) == (2, "")
     assert out.startswith("Unknown: PD does not answer at 127.0.0.1:")
+
+
+@pytest.mark.parametrize("command", ["status", "top --once", "doctor"])
+async def test_a_pd_without_roll_calls_is_named_as_the_cause(tmp_path, monkeypatch, command):
+    """TiKV's PD lacks that page."""
+    monkeypatch.setattr(RollCallPages, "routes", lambda _: ())
+    async with running_rig(tmp_path) as rig:
+        ran = await asyncio.to_thread(run_command, *command.split(), "--pd", f"127.0.0.1:{rig.pd.port}")
+    assert ran.code
+    assert NO_ROLL_CALL in " ".join(ran.out.split())
 
 
 def test_watching_in_a_pipe_tells_changes_only(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,8 +21,8 @@ def failure(server, kind="refused", *, is_member=False, is_peer=False):
 
 
 def report(unheard=(), **more):
-    empty = dict.fromkeys(("lacking_regions", "behind_regions", "lagging", "failures"), ())
-    empty |= {"is_stopping": False, "has_proof": True}
+    empty = dict.fromkeys(("lacking_regions", "behind_regions", "lagging", "failures", "unreached"), ())
+    empty |= {"is_stopping": False}
     return {"report": {"heard": {1, 2, 3} - {*unheard}, "unheard": unheard, **empty, **more}}
 
 
@@ -32,7 +32,7 @@ def failed(server, kind="refused", *, is_member=False, **signs_of_life):
 
 
 def pd_with(stores=None, members=None, **heartbeat_of_2):
-    listed = [a_store(n, f"h{n}:3")._replace(release="0.10.0", regions=1) for n in (1, 2, 3)]
+    listed = [a_store(n, f"h{n}:3")._replace(release="0.11.0", regions=1) for n in (1, 2, 3)]
     pd = canned_pd([each._replace(**heartbeat_of_2) if each.id == 2 else each for each in listed])
     pd.pages["/roll-call"] = {
         kind: [{"id": n, **(special or {}).get(n, report())} for n in (1, 2, 3)]
@@ -44,7 +44,7 @@ def pd_with(stores=None, members=None, **heartbeat_of_2):
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch):
     monkeypatch.setattr(gather, "time", SimpleNamespace(sleep=lambda _: None, monotonic=lambda: 0))
-    monkeypatch.setattr(store_pages, "ask_store", lambda *_: Page(refused=True))
+    monkeypatch.setattr(store_pages, "ask_store", lambda *_: Page())
 
 
 MISS_2 = {1: report([2]), 3: report([2])}
@@ -110,14 +110,6 @@ def test_the_addresses_that_could_not_be_tried_are_named(monkeypatch):
 def test_the_heartbeat_speaks_for_a_store_that_gives_no_report(heartbeat, level):
     verdict = gather.check_health(pd_with({2: {}}, **heartbeat))[1]
     assert verdict.level == level
-    assert "Could not check the readiness of store 2" in str(verdict.notes)
-
-
-@pytest.mark.parametrize("older", [(2,), (2, 3)])
-def test_the_links_between_older_members_are_said_to_be_unchecked(older):
-    verdict = gather.check_health(pd_with(members={key: {} for key in older}))[1]
-    assert not verdict.level
-    assert ("links between PD's members p2 and p3" in str(verdict.notes)) == (len(older) > 1)
 
 
 @pytest.mark.parametrize(
@@ -182,21 +174,6 @@ def test_with_any_cuts_the_failures_that_are_promised_leave_a_connected_majority
 
 
 @pytest.mark.parametrize(
-    ("stores", "members", "said"),
-    [
-        ({}, {}, ""),
-        ({2: report(has_proof=False), 3: {}}, {}, "every address of stores 2 and 3, nor"),
-        ({}, {2: report(has_proof=False)}, "every address of PD's member p2, nor"),
-        ({1: {}}, {1: {}, 2: {}}, "every address of store 1, and of PD's members p1 and p2, nor"),
-    ],
-)
-def test_what_an_older_server_has_passed_is_said_to_be_unchecked(stores, members, said):
-    verdict = gather.check_health(pd_with(stores, members))[1]
-    assert not verdict.level
-    assert [said in note for note in verdict.notes if "large packets" in note] == [True] * bool(said)
-
-
-@pytest.mark.parametrize(
     ("page", "said"),
     [
         (Page("store 2 of cluster 7\n", True), ""),
@@ -205,7 +182,7 @@ def test_what_an_older_server_has_passed_is_said_to_be_unchecked(stores, members
         (Page("<html>", True), "Another server answers"),
         (Page(error_status=403), "Another server answers"),
         (Page("", True), "Could not try the advertise-status-addr of store 2"),
-        (Page(refused=True), "Could not try the advertise-status-addr of store 2"),
+        (Page(), "Could not try the advertise-status-addr of store 2"),
     ],
 )
 def test_a_status_address_without_proof_gets_a_note(monkeypatch, page, said):

@@ -1,17 +1,10 @@
 """``flaredb status`` exits with 0 only if the next machine may be stopped, and raises no false alarm."""
 
-import time
-from types import SimpleNamespace
-
 import pytest
 
-from flaredb.cli.status.command import assess
-from flaredb.status import older_servers, store_pages
 from flaredb.status.facts import PdMemberFacts
-from flaredb.status.store_pages import Page
 from flaredb.status.verdict import Level, advice, judge
 from tests.status.cluster_facts import cluster, region, store
-from tests.status.test_gather import CannedPd, a_store
 
 
 @pytest.mark.parametrize(
@@ -41,39 +34,6 @@ def test_a_cluster_with_enough_machines_must_need_none(hosts, members, spreads, 
     verdict = judge(cluster(tuple(stores), (region(1, 1, 2, 3),), pd_members=of_pd, spreads_by_host=spreads))
     assert verdict.level == (Level.HEALTHY if is_healthy else Level.DEGRADED)
     assert is_healthy or "the loss of machine a;" in verdict.sentence
-
-
-@pytest.mark.parametrize(
-    ("silent", "has_stopped"), [("", False), ("p2:1", True), ("p2:1", False), ("h2:1", True), ("h2:1", False)]
-)
-def test_an_older_pd_decides_whether_a_silent_process_has_stopped_or_is_out_of_reach(monkeypatch, silent, has_stopped):
-    stores = [a_store(n, f"h{n}:1").raw for n in (1, 2, 3)]
-    for each in stores:
-        each["status"]["region_count"] = 1
-    members = [{"name": f"p{n}", "member_id": n, "client_urls": [f"http://p{n}:1"], "health": True} for n in (1, 2, 3)]
-    peers = [{"id": n, "store_id": n, "role_name": "Voter"} for n in (1, 2, 3)]
-    pages = {
-        "/stores": {"stores": stores},
-        "/regions": {"regions": [{"id": 9, "peers": peers, "leader": peers[0]}]},
-        "/health": members,
-        "/operators": [],
-        "/operators/records": [],
-        "/config/replicate": {"max-replicas": 3},
-        "/config/schedule": {"max-store-down-time": "30m0s"},
-    }
-    waits = []
-
-    def let_pd_notice(seconds):
-        waits.append(seconds)
-        if has_stopped and silent == "p2:1":
-            members[1]["health"] = False
-        elif has_stopped:
-            stores[1]["store"]["state_name"] = "Disconnected"
-
-    monkeypatch.setattr(older_servers, "time", SimpleNamespace(sleep=let_pd_notice, monotonic=time.monotonic))
-    monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: Page("[9]", answered=at != silent))
-    assert assess(SimpleNamespace(pd=CannedPd(pages)))[1].level == has_stopped
-    assert len(waits) == bool(silent)
 
 
 @pytest.mark.parametrize("state", ["Disconnected", "Down"])

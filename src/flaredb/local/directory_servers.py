@@ -1,7 +1,7 @@
 """The program that serves a database directory: PD and one store in one process, until the last user has gone (ADR 58).
 
-client/directory/launch.py starts it, of this release or of 0.3. All its paths are relative to the directory, so it
-never writes into another one that takes the name.
+client/directory/launch.py starts it. All its paths are relative to the directory, so it never writes into
+another one that takes the name.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ def local_locking(mounts: str, device: int) -> str:
 def _lock_data(locks: Locks, part: Path) -> None:
     """Keep other servers out even if all files of locks were removed: nobody can remove a directory and keep its data.
 
-    Errors: FlareDBError if the data is in use. Servers of 0.3 show that only by the engine's lock.
+    Errors: FlareDBError if the data is in use. A server that was started by hand holds only the engine's lock.
     """
     part.mkdir(exist_ok=True)
     fd = os.open(part, os.O_RDONLY)

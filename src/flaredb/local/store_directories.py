@@ -90,7 +90,7 @@ def _has_database(directory: Path) -> bool:
 
 
 def _is_of_pd(directory: Path) -> bool:
-    """Its files have the same names as those of a store of an earlier release."""
+    """Its files have the same names as those of a store that has no file HEALTH yet."""
     if os.path.exists(directory / HEALTH_FILE):
         return False
     options = RocksOptions(is_compaction_paused=True)
@@ -100,7 +100,7 @@ def _is_of_pd(directory: Path) -> bool:
 
 
 def _move(directory: Path) -> None:
-    """CURRENT goes last, because earlier releases start no store while it is beside store-1."""
+    """CURRENT goes last, so that no release starts a store on a half-moved directory."""
     mark = directory / MOVING
     target = mark.parent
     make_room_to_start(directory)

@@ -31,7 +31,7 @@ class ClientLoad:
 
 
 def busiest_clients(pages: Iterable[Page]) -> tuple[ClientLoad, ...]:
-    """Add up the stores' answers to /clients, the busiest first. Stores before 0.4 have no such page."""
+    """Add up the stores' answers to /clients, the busiest first."""
     found: dict[str, ClientLoad] = {}
     for page in pages:
         for each in items_in(page):

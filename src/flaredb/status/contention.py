@@ -1,4 +1,4 @@
-"""The most contended keys of all stores, and the transactions that hold locks. Stores before 0.7 tell neither."""
+"""The most contended keys of all stores, and the transactions that hold locks."""
 
 from __future__ import annotations
 

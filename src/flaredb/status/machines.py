@@ -27,7 +27,7 @@ def by_machine(stores: Iterable[StoreFacts]) -> dict[str, list[StoreFacts]]:
 
 
 def by_disk(stores: Iterable[StoreFacts]) -> list[list[StoreFacts]]:
-    """The stores of each disk. Where older versions do not name disks, those of one size on a machine count as one."""
+    """The stores of each disk. Where a store names no disk, those of one size on a machine count as one."""
     found: dict[tuple[str, str | int], list[StoreFacts]] = {}
     for name, beside in by_machine(stores).items():
         are_named = all(store.disk_id for store in beside if store.capacity_bytes)

@@ -10,7 +10,7 @@ from flaredb.status.machines import by_disk, named_stores
 from flaredb.status.words import listed
 
 LOW_SPACE = 0.10
-"""A disk with less left is named whatever PD says: that of FlareDB 0.3 says nothing."""
+"""A disk with less left is named whatever PD says."""
 
 MAKE_ROOM_FOR_PD = "make room there, because a member stops working once its reserved space is used up"
 

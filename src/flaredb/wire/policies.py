@@ -60,6 +60,8 @@ class Exchange(msgspec.Struct, array_like=True, frozen=True):
     store_id: int = 0
     has_tls: bool = False
     """Whether the store asks its clients for certificates."""
+    lacks_cipher: bool = False
+    """The store has TLS, but its OpenSSL lacks what rights need (server/rights/sealing.py)."""
 
 
 def versions_of(policies: Policies) -> dict[str, int]:

@@ -9,7 +9,6 @@ import pytest
 
 from flaredb.cli.ctl import machine, waiting
 from flaredb.pd.cluster.schedule_messages import CancelDrain, SetStoreLabels
-from flaredb.server.pd.pages.stores import StorePages
 from flaredb.status.facts import PdMemberFacts
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import Page
@@ -82,13 +81,6 @@ async def test_a_store_that_appears_there_with_other_labels_keeps_the_machine_ru
             ran = await served.run("machine drain h1")
             assert (ran.code, ran.out) == (1, "")
             assert "store 13" in ran.err
-
-
-async def test_an_older_pd_is_named(monkeypatch):
-    routes = StorePages.routes
-    monkeypatch.setattr(StorePages, "routes", lambda pages: (x for x in routes(pages) if "/machines" not in x.path))
-    async with serving(machines()) as served:
-        assert "0.7 or later" in (await served.run("machine drain h1")).err
 
 
 @pytest.mark.parametrize(

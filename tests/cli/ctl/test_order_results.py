@@ -31,27 +31,22 @@ ORDERS = {
 }
 
 
-@pytest.fixture(autouse=True)
-def stores_know_merges(monkeypatch):
-    monkeypatch.setattr("flaredb.pd.schedule.merges._knows_merges", lambda _release: True)
-
-
-class OlderPd(Pd):
+class TikvPd(Pd):
     """It ignores the request for an id."""
 
     def post(self, path, body=None):
         return super().post(path.partition("?")[0], body)
 
 
-class OlderSuccessor(Pd):
-    """After the order there is an election, which an older member wins."""
+class DuringElection(Pd):
+    """After the order there is an election."""
 
-    status = 503
+    is_over = False
 
     def get(self, path):
-        if path.startswith("/orders/"):
-            status, self.status = self.status, 404
-            raise PdRefused(status, "no")
+        if path.startswith("/orders/") and not self.is_over:
+            self.is_over = True
+            raise PdRefused(503, "no")
         return super().get(path)
 
 
@@ -67,9 +62,6 @@ class ById(Pd):
     def get(self, path):
         assert path.startswith(self.allowed)
         return super().get(path)
-
-
-both_releases = pytest.mark.parametrize("pd", [ById, pytest.param(OlderPd, marks=pytest.mark.thorough)])
 
 
 async def waited(name, event="", after_ms=0, timeout_s=300, halted=True, pd=ById):
@@ -126,9 +118,8 @@ def has_result(name, cluster):
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", ["", "restart", "split"])
 @pytest.mark.parametrize("name", sorted(ORDERS.keys() - {"scatter-region"}))
-@both_releases
-async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event, pd):
-    said, cluster = await waited(name, event, pd=pd)
+async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event):
+    said, cluster = await waited(name, event)
     assert said.endswith("is done") == has_result(name, cluster) != said.startswith("failed"), said
     assert said.endswith("is done") or (event and name not in ("transfer-peer", "add-peer")), said
 
@@ -136,9 +127,8 @@ async def test_the_report_is_true_if_the_first_step_is_disturbed(name, event, pd
 @pytest.mark.thorough
 @pytest.mark.parametrize("event", ["restart", "split", "split, restart"])
 @pytest.mark.parametrize("name", ["transfer-peer", "add-peer", "add-learner", "merge-region"])
-@both_releases
-async def test_an_order_that_copies_survives_while_scheduling_is_halted(name, event, pd):
-    said, cluster = await waited(name, event, COPY_MS // 2, pd=pd)
+async def test_an_order_that_copies_survives_while_scheduling_is_halted(name, event):
+    said, cluster = await waited(name, event, COPY_MS // 2)
     is_possible = name != "merge-region" or event == "restart"
     assert said.endswith("is done") == has_result(name, cluster) == is_possible, said
 
@@ -151,25 +141,29 @@ async def test_the_removal_of_its_learner_is_not_taken_for_an_orders_success(nam
 
 
 @pytest.mark.parametrize("event", ["", "cancel"])
-async def test_the_wait_outlasts_an_election_that_an_older_member_wins(event):
-    said, cluster = await waited("add-peer", event, COPY_MS // 2, pd=OlderSuccessor)
+async def test_the_wait_outlasts_an_election(event):
+    said, cluster = await waited("add-peer", event, COPY_MS // 2, pd=DuringElection)
     assert said.endswith("is done") == has_result("add-peer", cluster) == (not event), said
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("pd", "event"), [(ById, ""), (ById, "restart"), (OlderPd, "")])
-async def test_an_order_is_done_even_if_pd_has_undone_it_since(pd, event):
-    said, cluster = await waited("add-peer", event, 2 * COPY_MS, halted=False, pd=pd)
+@pytest.mark.parametrize("event", ["", "restart"])
+async def test_an_order_is_done_even_if_pd_has_undone_it_since(event):
+    said, cluster = await waited("add-peer", event, 2 * COPY_MS, halted=False)
     assert (said.endswith("is done"), has_result("add-peer", cluster)) == (True, False)
 
 
-@both_releases
-async def test_other_results(pd):
-    said, _ = await waited("add-peer", timeout_s=5, pd=pd)
+async def test_a_pd_that_tells_no_outcome_is_not_waited_for():
+    said, _ = await waited("add-peer", pd=TikvPd)
+    assert said.startswith("failed: PD has taken the order, but only FlareDB's PD tells its outcome")
+
+
+async def test_other_results():
+    said, _ = await waited("add-peer", timeout_s=5)
     assert "still in progress after 5s; check it with operator check" in said
-    assert (await waited("scatter-region", pd=pd))[0].endswith("there was nothing to do")
-    assert "PD no longer knows of remove-peer" in (await waited("remove-peer", "restart", pd=pd))[0]
-    assert "was given up or changed for region" in (await waited("remove-peer", "split", pd=pd))[0]
+    assert (await waited("scatter-region"))[0].endswith("there was nothing to do")
+    assert "PD no longer knows of remove-peer" in (await waited("remove-peer", "restart"))[0]
+    assert "was given up or changed for region" in (await waited("remove-peer", "split"))[0]
 
 
 async def test_a_move_is_not_done_because_another_order_has_removed_its_source():

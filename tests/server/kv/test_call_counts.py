@@ -47,7 +47,7 @@ class FakeStream:
     """A gRPC stream without a network, whose client takes no answers."""
 
     is_paused = False
-    user_agent = ""
+    user_agent = refusal = ""
     head = SimpleNamespace(metadata=())
 
     def __init__(self) -> None:

@@ -176,21 +176,13 @@ def test_rounds_that_are_long_for_another_reason_do_not_starve_new_work():
     assert fmean(calls for calls, _ in rounds(0.1, 0.0001)) > 5 * FEW
 
 
-def test_the_bytes_of_notes_of_0_9():
-    assert store_note(32).hex() == "010020"
-    assert client_note(3, {9: (500, 7), 10: (0, 7)}, False).hex() == "01000000030001000000000000000901f4"
-    assert split_store_note(store_note(1 << 20) + b"frame") == (0xFFFF, None, b"frame")
-    assert split_client_note(client_note(3, {9: (500, 7)}, False) + b"frame") == (3, {9: (500, 0)}, b"frame")
-    assert split_client_note(client_note(0, {9: (0, 0)}, False))[1] == {9: (0, 0)}
-
-
-def test_the_bytes_of_notes_with_kinds():
+def test_the_bytes_of_notes():
     assert store_note(32, frozenset({7, 256})).hex() == "0200200200070100"
-    assert client_note(3, {9: (500, 7)}, True).hex() == "02000000030001000000000000000901f40007"
+    assert client_note(3, {9: (500, 7)}).hex() == "02000000030001000000000000000901f40007"
     assert split_store_note(store_note(8, frozenset({7})) + b"frame") == (8, {7}, b"frame")
-    assert split_client_note(client_note(3, {9: (0, 7)}, True) + b"frame") == (3, {9: (0, 7)}, b"frame")
+    assert split_client_note(client_note(3, {9: (0, 7)}) + b"frame") == (3, {9: (0, 7)}, b"frame")
     with pytest.raises(struct.error):
-        split_client_note(client_note(3, {9: (500, 7)}, True)[:-1])
+        split_client_note(client_note(3, {9: (500, 7)})[:-1])
 
 
 def test_the_bytes_of_the_note_for_a_first_frame():

@@ -20,9 +20,8 @@ REGION = region(2, START, b"m")
 
 
 class Stores:
-    def __init__(self, data, are_new=True):
+    def __init__(self, data):
         self.found = Findings("raw" in data, "txn" in data, {})
-        self.knows_rounded_ids = lambda: are_new
 
     async def ask(self):
         return self.found
@@ -73,15 +72,6 @@ def clock(monkeypatch):
 async def test_the_data_decides_before_the_connection(data, history, form):
     client = await Client(ClientBounds(Stores(data))).after(history)
     assert [await client.look_up(), await client.look_up()] == [form, form]
-
-
-@pytest.mark.parametrize(
-    ("history", "form"), [("", Form.PLAIN), ("timestamp", Form.UNMARKED), ("raw timestamp", Form.PLAIN)]
-)
-async def test_old_stores_get_no_rounded_ids_and_so_no_client_in_doubt(history, form):
-    client = await Client(ClientBounds(Stores("txn", are_new=False))).after(history)
-    assert await client.look_up() is form
-    assert form.of(REGION).id == REGION.id
 
 
 async def test_only_the_client_that_a_store_has_refused_gets_plain_bounds(clock):

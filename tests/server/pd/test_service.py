@@ -16,9 +16,10 @@ from flaredb.engine.rocks import open_rocks
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import ClusterId, StoreId
 from flaredb.model.keys import STORE_IDENT_KEY, decode_memcomparable, encode_memcomparable
+from flaredb.model.releases import STORE_VERSION
 from flaredb.server.pd.node import MESSAGE_BYTES_MAX
 from flaredb.wire.convert import region_to_pb, store_to_pb
-from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
+from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN, ROUNDED_IDS
 from flaredb.wire.pb import etcdserverpb_pb2 as etcd
 from flaredb.wire.pb import metapb_pb2 as metapb
 from flaredb.wire.pb import pdpb_pb2 as pdpb
@@ -150,12 +151,12 @@ async def test_transactional_clients_can_read_the_bounds_of_a_region(pd: PdRig) 
             by_key = (await txn.call("GetRegion", region_key=encode_memcomparable(plain))).region
             by_id = (await txn.call("GetRegionByID", region_id=region_id)).region
             for found in (by_key, by_id):
-                assert found.id == region_id
+                assert found.id == ROUNDED_IDS + region_id
                 for bound in (found.start_key, found.end_key):
                     assert not bound or decode_memcomparable(bound)
         stream = txn.stream("QueryRegion")
         await stream.write(pdpb.QueryRegionRequest(header=pd.header(), keys=[zebra]))
-        assert (await stream.read()).regions_by_id[3].region.start_key == encode_memcomparable(b"m")
+        assert (await stream.read()).regions_by_id[ROUNDED_IDS + 3].region.start_key == encode_memcomparable(b"m")
         await stream.done_writing()
     async with client_of(pd) as raw:
         assert (await raw.call("GetRegion", region_key=b"zebra")).region.start_key == b"m"
@@ -167,6 +168,8 @@ async def test_a_raw_client_that_goes_on_at_an_encoded_bound_passes_over_nothing
     order, user = encode_memcomparable(b"order/07"), b"user/0005"
     await split_between(pd, order, user)
     async with client_of(pd) as raw:
+        assert (await raw.call("GetRegion", region_key=order)).region.id >= ROUNDED_IDS, "a store can correct this"
+        assert (await raw.call("GetRegion", region_key=b"order/1")).region.end_key == user
         assert (await raw.call("GetRegion", region_key=order)).region.end_key == user
         assert (await raw.call("ScanRegions", start_key=order, limit=1)).regions[0].region.end_key == user
     async with client_of(pd) as txn:
@@ -235,7 +238,7 @@ async def test_a_new_cluster_step_by_step(pd: PdRig) -> None:
     stats = pdpb.StoreStats(store_id=3, capacity=100, available=60)
     stats.cpu_load.regions.add().cuts.add(key=b"of a tenant")
     beat = await pd.call("StoreHeartbeat", stats=stats)
-    assert (beat.cluster_version, beat.state) == ("6.5.0", metapb.Serving)
+    assert (beat.cluster_version, beat.state) == (STORE_VERSION, metapb.Serving)
     found = await pd.call("GetStore", store_id=3)
     assert (found.store.address, found.stats.capacity) == (store(3).address, 100)
     assert b"of a tenant" not in found.SerializeToString()

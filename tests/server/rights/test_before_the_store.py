@@ -9,7 +9,6 @@ import grpc
 import pytest
 
 from flaredb.model.client_limits import ClientLimit
-from flaredb.model.features import Features
 from flaredb.model.grants import Grant, Rights
 from flaredb.security.rights import Caller
 from flaredb.server.fair_queue import accounts, gate, limiter
@@ -32,7 +31,7 @@ async def serve(monkeypatch, *prefixes, user_agent="", region_of=lambda _region_
     limits = limiter.Limiter(turns.submit, clients.budgets, asyncio.get_running_loop())
     service = KvService(limits.submit, CLUSTER_ID, STORE_ID)
     table.take(dump_record(Rights(True, {"a": Grant(dict.fromkeys(prefixes, True))})))
-    service.enforce(table, region_of, Features())
+    service.enforce(table, region_of)
     server = Http2Server(service.routes(), service.submit_gathered)
     port = server.start("127.0.0.1", 0)
     try:

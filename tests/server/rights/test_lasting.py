@@ -11,11 +11,9 @@ from flaredb.errors import RequestRefusedError
 from flaredb.local.plan import private_ports
 from flaredb.local.waiting import wait_until
 from flaredb.rpc.errors import RpcError
-from flaredb.server.data_format import RIGHTS_FORMAT, check_format
 from flaredb.status.pd_http import Pd, PdRefused
 from tests.cli.rig import run
 from tests.integration.cluster import PORTS
-from tests.integration.test_upgrade import environment_of
 from tests.patience import HANG_S
 
 from .rig import running
@@ -142,12 +140,11 @@ def test_every_member_of_pd_enforces_them(tmp_path):
         enable(rig)
         for member in rig.cluster.pds:
             address = member.ports.address
-            assert wait_until(lambda name=member.name: check_format(tmp_path / name) == RIGHTS_FORMAT, HANG_S)
+            assert wait_until(lambda address=address: Pd(rig.url("a", address)).get("/rights/own")["confined"], HANG_S)
             with pytest.raises(RpcError, match='"a" may not move'):
                 rig.at_pd("a", "UpdateGCSafePoint", address, safe_point=1)
             with pytest.raises(PdRefused, match='"a" may not see'):
                 Pd(rig.url("a", address)).get("/regions")
-            assert Pd(rig.url("a", address)).get("/rights/own")["confined"]
             Pd(rig.url("operator", address)).post("/rights/grant", {"name": member.name, "gc": True})
             for nodes in (rig.cluster.pds, rig.cluster.stores):
                 children, change = [node.child for node in nodes], f"grant {member.name} --gc"
@@ -160,29 +157,24 @@ def test_every_member_of_pd_enforces_them(tmp_path):
         assert not refuses(rig, context, b"c/k")
 
 
-def test_the_release_before_stays_out(tmp_path):
-    old = environment_of("2fc514cb", tmp_path)
-
-    def refusal(child):
-        child.kill()
-        child.environment = old
-        child.start()
-        assert wait_until(lambda: not child.is_running(), HANG_S)
-        return child.log_tail()
-
-    with running(tmp_path, pds=3) as rig:
-        cluster = rig.cluster
-        store, member = cluster.add_store(private_ports(PORTS)).child, cluster.pds[2]
-        for child, name in (store, "store"), (member.child, f'member "{member.name}"'):
-            restart(child, old)
-            assert wait_until(lambda name=name: name in rig.try_rights("enable").err.partition("upgrade")[2], HANG_S)
+def test_a_store_whose_openssl_lacks_the_cipher_never_serves_under_them(tmp_path):
+    (site := tmp_path / "site").mkdir()
+    (site / "sitecustomize.py").write_text(
+        "from cryptography.exceptions import UnsupportedAlgorithm\n"
+        "from cryptography.hazmat.primitives.ciphers import aead\n"
+        "def lacking(key): raise UnsupportedAlgorithm('not in this OpenSSL')\n"
+        "aead.AESSIV = lacking\n"
+    )
+    with running(tmp_path) as rig:
+        store, lacking = rig.cluster.stores[0].child, {"PYTHONPATH": str(site)}
+        restart(store, lacking)
+        assert "lacks AES-SIV" in rig.try_rights("enable").err
         restart(store)
-        restart(member.child)
-        assert wait_until(lambda: rig.try_rights("enable").code == 0, HANG_S)
-        assert wait_until(lambda: check_format(tmp_path / member.name) == RIGHTS_FORMAT, HANG_S)
-        assert "has format 4" in refusal(store)
-        assert "has format 4" in refusal(member.child)
-        shutil.rmtree(tmp_path / store.name)
-        assert "enforces rights" in refusal(store)
-        shutil.rmtree(tmp_path / member.name)
-        assert "rights by prefix need FlareDB 0.4" in refusal(member.child)
+        enable(rig)
+        store.kill()
+        store.environment = lacking
+        store.start()
+        assert wait_until(lambda: not store.is_running(), HANG_S)
+        assert "lacks AES-SIV" in store.log_tail()
+        restart(store)
+        assert refuses(rig, rig.context())

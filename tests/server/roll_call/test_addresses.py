@@ -20,9 +20,7 @@ from flaredb.wire.peers.peer_stream import Identity
 from flaredb.wire.records import dump_record, load_record
 from flaredb.wire.roll_call import (
     IDENTIFY_PATH,
-    MEMBER_ID_PATH,
     REPORT_PATH,
-    STORE_ID_PATH,
     Failure,
     Question,
     Report,
@@ -73,10 +71,17 @@ async def listening(serve):
         yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
-@pytest.mark.parametrize("routes", [None, {}, {IDENTIFY_PATH: DENIED}], ids=["today", "before 0.10", "denied"])
-async def test_only_the_right_server_passes(tmp_path, monkeypatch, routes):
-    if routes is not None:
-        monkeypatch.setattr(RollCallService, "routes", lambda _: routes)
+@pytest.mark.parametrize("path", [IDENTIFY_PATH, REPORT_PATH])
+async def test_a_server_that_denies_the_call_fails_with_its_reason(tmp_path, monkeypatch, path):
+    routes = RollCallService.routes
+    monkeypatch.setattr(RollCallService, "routes", lambda service: routes(service) | {path: DENIED})
+    async with real_servers(tmp_path) as targets:
+        roll = await asyncio.to_thread(Pd(targets["member"].address).roll_call)
+    for called in (roll.stores[targets["store"].server.id], *roll.members.values()):
+        assert "forbidden" in called.failure.reason
+
+
+async def test_only_the_right_server_passes(tmp_path):
     async with real_servers(tmp_path) as targets:
         for target in targets.values():
             own, address, is_peer = target.server, target.address, target.is_peer_address
@@ -101,9 +106,8 @@ async def test_only_the_right_server_passes(tmp_path, monkeypatch, routes):
         Route("unary", lambda _, reply: reply.answer(b"\xff\xff")),
     ],
 )
-@pytest.mark.parametrize("paths", [(IDENTIFY_PATH,), (MEMBER_ID_PATH, STORE_ID_PATH)])
-async def test_another_program_fails(route, paths):
-    server = Http2Server(dict.fromkeys(paths, route))
+async def test_another_program_fails(route):
+    server = Http2Server({IDENTIFY_PATH: route})
     address = f"127.0.0.1:{server.start('127.0.0.1', 0)}"
     try:
         for is_member in (False, True):

@@ -4,19 +4,15 @@ from collections import Counter
 from itertools import permutations
 from random import Random
 
-from flaredb.model.cluster import StoreMeta, StoreProcess
+from flaredb.model.cluster import StoreMeta
 from flaredb.server.roll_call.plan import Witnesses, member_targets, tried_by_member
 from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.roll_call import ServerId, Target
 
 
-def tries(machines, older=(), members=()):
+def tries(machines, members=()):
     """(witness, store, is it the peer address, is it padded), for stores numbered by their place in ``machines``."""
-    releases = ["0.9.0" if n in older else "0.10.0" for n in range(len(machines))]
-    stores = [
-        StoreMeta(n, f"{at}:{n}", f"{at}:1{n}", process=StoreProcess(1, 1, releases[n]))
-        for n, at in enumerate(machines)
-    ]
+    stores = [StoreMeta(n, f"{at}:{n}", f"{at}:1{n}") for n, at in enumerate(machines)]
     plan = Witnesses(stores, members, 7)
     return [
         (at.id, to.server.id, to.is_peer_address, not to.is_small) for at in stores for to in plan.targets_of(at.id)
@@ -27,17 +23,14 @@ def test_every_address_is_tried_from_another_machine_and_every_link_in_both_dire
     rng = Random(1)
     for _ in range(300):
         machines = rng.choices("abcdefg"[: rng.randint(1, 7)], k=rng.randint(2, 14))
-        older = {n for n in range(len(machines)) if rng.random() < rng.choice((0, 0.5))}
         places = machines if len({*machines}) > 1 else range(len(machines))
-        able = {at for n, at in enumerate(places) if n not in older}
-        found = tries(machines, older)
-        assert not older & {witness for witness, *_ in found}
+        found = tries(machines)
         links = [
             (places[witness], places[seen]) for witness, seen, is_peer, is_padded in found if is_peer and is_padded
         ]
         if places is machines:
-            assert sorted(links) == sorted(pair for pair in permutations({*places}, 2) if pair[0] in able)
-        wanted = {(n, is_peer) for n, at in enumerate(places) if able - {at} for is_peer in (False, True)}
+            assert sorted(links) == sorted(permutations({*places}, 2))
+        wanted = {(n, is_peer) for n in range(len(machines)) for is_peer in (False, True)}
         assert {(seen, is_peer) for _, seen, is_peer, _ in found} >= wanted
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -183,6 +184,7 @@ async def test_what_a_kill_left_of_snapshots_is_swept_at_the_start(tmp_path: Pat
     snapshots.mkdir(parents=True)
     for name in ("10-25-00000000.tmp", "10-24-00000000.snap"):
         (snapshots / name).write_bytes(b"half a snapsh")
+    os.utime(snapshots / "10-25-00000000.tmp", (0, 0))  # a recent one may still be resumed
     async with running(settings_for(tmp_path, pd)) as node:
         assert list(snapshots.iterdir()) == []
         traffic = measure(node)["tikv_raftstore_snapshot_traffic_total"]

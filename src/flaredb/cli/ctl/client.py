@@ -82,7 +82,5 @@ def unlimit_client(session: Session, name: str) -> int:
 def _change(session: Session, order: str, body: dict[str, Any], done: str) -> int:
     answer = session.pd.post(f"/client-limits/{order}", body)
     late = ", ".join(map(str, answer["unconfirmed_stores"]))
-    session.show(
-        answer, f"{done}, except at these stores, which are unreachable or older than 0.4: {late}" if late else done
-    )
+    session.show(answer, f"{done}, except at these stores, which are unreachable: {late}" if late else done)
     return 1 if late else 0

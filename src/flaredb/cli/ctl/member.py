@@ -45,13 +45,6 @@ def show(session: Session) -> None:
     session.show(answer.raw, table)
 
 
-@member.command("list", hidden=True)
-@click.pass_context
-def list_members(context: click.Context) -> None:
-    """As show."""
-    context.invoke(show)
-
-
 @member.command("add")
 @click.argument("peer_url", metavar="PEER-URL")
 @pass_session

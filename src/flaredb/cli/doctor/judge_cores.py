@@ -17,7 +17,7 @@ MORE_STORES = (
 
 
 def judge_cores(stores: Iterable[Store]) -> Iterator[Finding]:
-    """``stores`` are those that are up. PD before 0.7 does not show their loads."""
+    """``stores`` are those that are up."""
     pools: dict[str, list[tuple[Store, CpuLoad]]] = {}
     for store in stores:
         if cpu := store.raw.get("status", {}).get("cpu"):

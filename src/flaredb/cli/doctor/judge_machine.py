@@ -87,8 +87,7 @@ def _timestamps_ahead(ahead_s: float) -> Finding:
         "clock",
         f"PD's timestamps are {ago(ahead_s)} ahead of its clock: PD was recovered, or its clock was ahead; "
         "they never go back, and the difference slowly shrinks",
-        "nothing has to be done: reads, writes, transactions and expiry work. With a client or PD older than 0.4, "
-        "a snapshot of a given time lacks what was written since, and backups cannot be restored as of one",
+        "nothing has to be done: reads, writes, transactions and expiry work",
     )
 
 

@@ -21,7 +21,7 @@ def _shown(time_ms: float) -> str:
 
 
 def judge_round_trips(metrics: Mapping[int, str], facts: ClusterFacts) -> Iterator[Finding]:
-    """``metrics``: the page of each store that is up, by id. Stores before 0.6 report no round trips."""
+    """``metrics``: the page of each store that is up, by id."""
     pairs: dict[tuple[int, int], float] = {}
     for store_id, text in metrics.items():
         for other_id, seconds in parse_sample(text, 0).round_trips_s.items():

@@ -2,7 +2,7 @@
 
 No transaction may read below the txn safe point. Stores remove versions that only reads below the GC safe point would
 need; it follows once no lock of an older transaction is left. A service such as a backup sets a barrier to protect the
-versions that it still reads. Older clients call barriers service safe points.
+versions that it still reads. TiKV's older clients call barriers service safe points.
 
 Only a round of PD's own worker raises the GC safe point, because a client that collects garbage can miss locks. Such a
 client decides when a round runs and how far it goes (ADR 35). ``wall_ms`` is the cluster time (timekeeping.py).
@@ -21,7 +21,7 @@ from flaredb.pd.cluster.tso import TimestampOracle
 from flaredb.wire.pd_states import GcRecord, ServiceClaim
 
 GC_WORKER = b"gc_worker"
-"""The name under which older clients move the txn safe point. It is no barrier's."""
+"""The name under which TiKV's older clients move the txn safe point. It is no barrier's."""
 
 FOREVER_S = 2**63 - 1
 BARRIERS_MAX = 1_024

@@ -207,7 +207,7 @@ def _start(item: _Range) -> bytes:
 
 
 def _shares(ranges: list[_Range], samples: list[KeySample]) -> list[float]:
-    """The share of each range in the samples; equal shares without samples, as from a store of release 0.4."""
+    """The share of each range in the samples; equal shares without samples."""
     weights = [0.0 if samples else 1.0] * len(ranges)
     for sample in samples:
         weights[bisect_right(ranges, sample.key, key=_start) - 1] += sample.weight

@@ -39,7 +39,7 @@ def relabelled_machine(
             own.append(each)
         elif boot_id or place.address_host == before.address_host:
             others.add(place.host)
-        else:  # of a store of 0.8, only the address is known
+        else:  # a record that 0.8 has saved has only the address
             taken.add(place.host)
 
     has_joined_others = bool(own) and before.address_host != here.address_host

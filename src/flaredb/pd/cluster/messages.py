@@ -411,7 +411,7 @@ class DeleteGcBarrier:
 
 @dataclass(frozen=True, slots=True)
 class UpdateServiceSafePoint:
-    """The older form of setting a barrier; a ``ttl_s`` of 0 or less deletes it. Answer: the oldest GcBarrier."""
+    """TiKV's older form of setting a barrier; a ``ttl_s`` of 0 or less deletes it. Answer: the oldest GcBarrier."""
 
     service_id: bytes
     ttl_s: int

@@ -22,7 +22,7 @@ SPARE_TIMESTAMPS = 127
 """Left out after each response, so that a store can commit many writes in order without asking again (ADR 87)."""
 RAISE_MS_MAX = 24 * 3_600_000
 OLD_SAVE_INTERVAL_MS = 3_000
-"""The default of leaders before 0.4.0, which save nothing but the bound."""
+"""The default interval of releases before 0.4, whose record has nothing but the bound."""
 SAVE_MS_MAX = 400
 """A save that takes longer does not put the bound further ahead, since the next leader has to wait for it."""
 LAPSE_MS_MAX = 5_000

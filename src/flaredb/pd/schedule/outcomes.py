@@ -2,8 +2,7 @@
 
 An order may take several operators, and its region may split. So its record has a goal, and the key ranges that have
 not reached it yet. A range leaves the record with the first report that shows the goal, even if a checker undoes it
-afterwards. The order has failed once ranges are left and nothing works on any of them. Because only reports count, the
-outcome is also found if a member of 0.6, which ignores these records, has led PD in between.
+afterwards. The order has failed once ranges are left and nothing works on any of them.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ ScanErrors = Literal["auto", "status", "region-error"]
 
 @dataclass(frozen=True, slots=True)
 class KvServiceSettings:
-    """Queue limits of the KV service, and how it reports errors to old clients."""
+    """Queue limits of the KV service, and how it reports errors to TiKV's old clients."""
 
     key_size_bytes_max: int = KEY_SIZE_BYTES_MAX
     """Longest key of a write."""

@@ -1,6 +1,6 @@
 """Scans for clients that do not notice splits.
 
-Old clients send a scan to the region that they know and then continue after its former end, whatever the response.
+TiKV's old clients send a scan to the region that they know and continue after its former end, whatever the response.
 After a split the rows are in several regions, so the scan is served from all of them. The rightmost region keeps the
 id; the others lie to its left (store/checks.py, epoch_not_match).
 """

@@ -1,4 +1,4 @@
-"""PD's calls about garbage collection: safe points and barriers, in the newer protocol and in the older one."""
+"""PD's calls about garbage collection: safe points and barriers, in TiKV's newer protocol and in its older one."""
 
 from __future__ import annotations
 

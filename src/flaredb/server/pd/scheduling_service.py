@@ -49,8 +49,8 @@ class SchedulingCalls:
         )
 
     async def _scatter_region(self, request: pdpb_pb2.ScatterRegionRequest, _stream: Stream) -> Any:
-        """Scatter regions. Old clients name one region and check the header's error; newer ones name several and read
-        the list of failed regions."""
+        """Scatter regions. TiKV's old clients name one region and check the header's error; newer ones name several
+        and read the list of failed regions."""
         ids = tuple(real_id(region_id) for region_id in request.regions_id or [request.region_id])
         result = await self._loop.call(m.ScatterRegion(ids, request.group, request.skip_store_limit))
         if not request.regions_id and result.failed_region_ids:

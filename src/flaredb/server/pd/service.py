@@ -154,7 +154,7 @@ class PdService:
             raise CallFailed(Status.FAILED_PRECONDITION, text)
 
     def _put_header(self, response: Any, error: PdError | None = None) -> None:
-        """Set the header. On success its error stays unset, because old clients take any error field for a failure."""
+        """Set the header. On success its error stays unset: TiKV's old clients take any error field for a failure."""
         response.header.cluster_id = self._cluster_id
         if error is not None:
             response.header.error.type = int(error.kind)

@@ -30,7 +30,7 @@ from flaredb.wire.records import StateCorrupted
 
 HEALTH_FILE = "HEALTH"
 MARK = "DAMAGED"
-"""The files are given up. Release 0.5 writes and obeys this mark too."""
+"""The files are given up."""
 
 ASIDE = "damaged-"
 FREE_SHARE_MIN = 0.3
@@ -63,7 +63,7 @@ class Health(msgspec.Struct):
     """Regions whose log that process could not apply."""
     format: int = 1
     unreadable_since_s: int = 0
-    """Unix time of the first read error among the damage; 0: none. Releases before 0.9 ignore it."""
+    """Unix time of the first read error among the damage; 0: none."""
 
 
 def read_health(data_dir: str) -> Health:

@@ -12,6 +12,7 @@ from flaredb.rpc.background import Background
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.log_event import log_event
 from flaredb.rpc.pd import PdClient, PdError
+from flaredb.server.rights.sealing import can_seal
 from flaredb.wire.http2 import Status
 from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, Exchange, Policies, newer_than, versions_of
 from flaredb.wire.records import dump_record, load_record
@@ -36,6 +37,7 @@ class StorePolicies:
         self._pd = pd
         self._store_id = store_id
         self._has_tls = has_tls
+        self._lacks_cipher = has_tls and not can_seal()
         self._background = Background(log)
         data = engine.get(CF_META, POLICIES_KEY)
         self._all: Policies = {} if data is None else load_record(data, Policies)
@@ -68,7 +70,8 @@ class StorePolicies:
     async def _exchange(self, timeout_s: float) -> bool:
         """False if PD did not answer. The heartbeats log why, and find its next leader."""
         pd, versions = self._pd, versions_of(self._all)
-        said = Exchange(versions, newer_than(self._all, self._at_pd), pd.cluster_id, self._store_id, self._has_tls)
+        news = newer_than(self._all, self._at_pd)
+        said = Exchange(versions, news, pd.cluster_id, self._store_id, self._has_tls, self._lacks_cipher)
         try:
             call = pd.channel(await pd.leader()).unary_unary(EXCHANGE_POLICIES)
             answer = load_record(await call(dump_record(said), timeout=timeout_s), Exchange)
@@ -78,7 +81,7 @@ class StorePolicies:
             if error.code is Status.ABORTED and str(error) != self._refusal:
                 self._refusal = str(error)
                 log_event(log, logging.WARNING, "waiting for PD's policies", reason=self._refusal)
-            return error.code is Status.UNIMPLEMENTED and timeout_s == PROMPT_SECONDS  # a PD before 0.4 has none
+            return error.code is Status.UNIMPLEMENTED and timeout_s == PROMPT_SECONDS  # TiKV's PD has none
         self._at_pd = answer.versions
         newer = newer_than(answer.newer, versions)
         if not all(policy.includes(versions.get(name, 0)) for name, policy in newer.items()):

@@ -58,15 +58,14 @@ class RollCallPages:
 
     def _shape(self, outcome: Outcome) -> dict[str, Any]:
         server, report = outcome.target.server, outcome.report
-        if outcome.failure is not None:
+        if report is None:
+            assert outcome.failure is not None
             return {
                 "id": server.id,
                 "failure": _failure_shape(outcome.failure, server.is_member),
                 "answers_peers": outcome.answers_peers,
                 "is_connected": not server.is_member and self._api.is_connected(StoreId(server.id)),
             }
-        if report is None:
-            return {"id": server.id}
         return {
             "id": server.id,
             "report": {

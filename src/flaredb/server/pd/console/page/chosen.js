@@ -47,7 +47,7 @@ function introduce() {
 function describe(rows, region, stores) {
   const sum = (name) => distinct(rows).reduce((total, row) => total + row[name], 0);
   const [start, end] = [rows[0].start, rows.at(-1).end];
-  const [from, to] = [rows[0].bounds?.[0] ?? start, rows.at(-1).bounds?.[1] ?? end]; // an older PD tells no bounds
+  const [from, to] = [rows[0].bounds[0], rows.at(-1).bounds[1]];
   const facts = [
     ["From", from || "the lowest key"],
     ["To", to || "the highest key"],

@@ -56,7 +56,7 @@ export function size(bytes) {
   return `${Math.round(rest)} PiB`;
 }
 
-/** Stores of older versions do not tell all durations. */
+/** A dash stands for one that is not known. */
 export const duration = (ms) => (ms > 999.5 ? `${(ms / 1000).toFixed(1)} s` : ms === undefined ? "–" : `${short(ms)} ms`);
 
 export const count = (number, noun) => `${short(number)} ${noun}${number === 1 ? "" : "s"}`;
