@@ -19,7 +19,7 @@ CHUNKS = [b"first", b"second " * 50, b"3", b"fourth" * 9]
 
 def send(chunks, kept_bytes=1 << 20):
     sent = SentChunks(kept_bytes)
-    return sent, [sent.add(ChunkFrame.of(chunk, True)) for chunk in chunks]
+    return sent, [sent.add(ChunkFrame.of(chunk)) for chunk in chunks]
 
 
 def receive(file, frames=(), check=lambda chunk: None):
