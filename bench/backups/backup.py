@@ -34,6 +34,7 @@ from flaredb.model.limits import MIB
 CALLERS = 8
 CALM_SECONDS = 3.0
 VALUE_BYTES = 1_000
+RAW = ("--data", "raw")
 EXPORT = "rows.jsonl"
 FLAREDB = [sys.executable, "-m", "flaredb"]
 ROWS_AT_ONCE = 1_000
@@ -159,7 +160,7 @@ def _measure_reads(directory: Path, mib: int, rounds: int, options: list[str]) -
                     found[name].append(measure(command, callers, mib))
                     held = f", writes held for {find_backup(open_storage(place), '').held_ms} ms" * (name == "backup")
                     _tell(name, found[name][-1:], held)
-        export = [*FLAREDB, "kv", "export", EXPORT, "--pd", cluster.pd_address]
+        export = [*FLAREDB, "kv", "export", EXPORT, *RAW, "--pd", cluster.pd_address]
         subprocess.run(export, cwd=directory, check=True, stdout=subprocess.DEVNULL)
     for name, each in found.items():
         _tell(f"{name}, median", each, "")
@@ -167,7 +168,10 @@ def _measure_reads(directory: Path, mib: int, rounds: int, options: list[str]) -
 
 def _measure_writes(directory: Path, mib: int, rounds: int) -> None:
     """Write the rows of the last backup into empty clusters, by a restore and by an import."""
-    commands = {"restore": ["backup", "restore", str(directory / str(rounds - 1))], "import": ["kv", "import", EXPORT]}
+    commands = {
+        "restore": ["backup", "restore", str(directory / str(rounds - 1))],
+        "import": ["kv", "import", EXPORT, *RAW],
+    }
     speeds: dict[str, list[float]] = {name: [] for name in commands}
     for _ in range(rounds):
         for name, command in commands.items():

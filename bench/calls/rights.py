@@ -53,7 +53,7 @@ async def transactions(url: str, seconds: float) -> float:
 
 def raw_calls(url: str, workload: str, seconds: float) -> float:
     """Calls per second of a workload of `flaredb bench`."""
-    command = [sys.executable, "-m", "flaredb", "bench", workload, "--pd", url, "--output", "json"]
+    command = [sys.executable, "-m", "flaredb", "bench", workload, "--data", "raw", "--pd", url, "--output", "json"]
     command += ["--concurrency", str(CALLERS), "--keys", "2000", "--seconds", str(seconds), "--warm-up", "0"]
     calls = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)["calls"]
     return float(calls[workload]["per_s"])

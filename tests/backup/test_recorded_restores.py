@@ -152,7 +152,7 @@ def test_tokens_grow_through_restores(shop, db, tmp_path):
 @pytest.mark.thorough
 def test_an_import_counts_as_a_restore_and_pd_remembers(old, tmp_path):
     with Cluster(1) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
-        shop, words = Shop(cluster, db), (str(tmp_path / "rows.jsonl"), "--data", "database", "--pd", cluster.url)
+        shop, words = Shop(cluster, db), (str(tmp_path / "rows.jsonl"), "--pd", cluster.url)
         assert tokens(db) == [1, 1]
         assert run("kv", "export", *words).code == 0
         shop.backup("abandon")

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import pytest
 
 from flaredb.cli.main import main
-from flaredb.testing import AsyncMemoryClient, MemoryClient
+from flaredb.testing import AsyncMemoryClient, MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 
 
@@ -35,12 +35,13 @@ def run(*arguments: str) -> Ran:
 
 
 class Rig:
-    """Commands and a client of the same rows."""
+    """Commands, and the database and raw client of the same rows."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self._monkeypatch = monkeypatch
         self.store = MemoryStore()
-        self.db = MemoryClient(self.store)
+        self.db = MemoryDatabase(self.store)
+        self.raw = MemoryClient(self.store)
         self.addresses: list[str] = []
         monkeypatch.setattr("flaredb.cli.kv.calls.open_client", self.open_client)
 

@@ -214,7 +214,7 @@ def test_first_screen_fits_and_ends_with_ready(store_count: int, tmp_path: Path)
     text = "\n".join(lines)
     assert f'RawClient.connect(["{plan.pds[0].address}", "{plan.pds[1].address}", ' in text
     assert f'flaredb.open("{plan.pd_address}")' in text
-    assert f"export FLAREDB_URL={plan.pd_address} FLAREDB_DATA=database" in text
+    assert f"export FLAREDB_URL={plan.pd_address}; flaredb kv get" in text
     assert plan.stores[0].address in text
     assert f"http://{plan.pds[0].address}/\n" in text
     assert "deleted on exit" in text

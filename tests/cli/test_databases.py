@@ -8,7 +8,6 @@ import math
 import pytest
 
 import flaredb
-from flaredb.client.database.sync_database import Database
 from tests.cli.rig import run
 from tests.local.directories import servers_of
 from tests.patience import HANG_S
@@ -18,7 +17,7 @@ DB = ("--db", "flaredb://pd")
 
 @pytest.fixture
 def db(rig):
-    return Database(rig.db)
+    return rig.db
 
 
 def test_every_command_uses_the_data_of_the_database(rig, db):
@@ -38,7 +37,7 @@ def test_every_command_uses_the_data_of_the_database(rig, db):
     ]:
         ran = rig.kv(*line.split(), *DB)
         assert (ran.code, ran.out) == ((0, f"{out}\n") if out else (3, "")), line
-    assert (dict(db.scan()), dict(rig.db.scan())) == ({b"a": b"-2", b"b": b"x"}, {})
+    assert (dict(db.scan()), dict(rig.raw.scan())) == ({b"a": b"-2", b"b": b"x"}, {})
     assert 3_000 < db.ttl(b"b") <= 3_600
     assert set(rig.addresses) == {"flaredb://pd"}
 
@@ -53,43 +52,22 @@ def test_a_watch_goes_on_after_a_revision(rig, db):
         assert rig.kv("watch", *DB, "--after", ran.err.split()[-1], "--limit", "1").out == "deleted\ta\n"
 
 
-@pytest.mark.parametrize(
-    ("line", "said"),
-    [
-        ("get row", "row exists as a database key; use --data database"),
-        ("get row none", "row exists as a database key"),
-        ("ttl row", "row exists as a database key"),
-        ("scan --prefix r", "has 1 database key"),
-        ("get plain --txn", "plain exists as a raw key; use --data raw"),
-        ("get plain --db pd:1", "plain exists as a raw key; use --data raw"),
-        ("scan --prefix p --db pd:1", "has 1 raw key"),
-        ("count --prefix p --db pd:1", "has 1 raw key"),
-    ],
-)
-def test_a_read_that_finds_nothing_names_the_other_kind(rig, db, line, said):
-    db.put(b"row", b"1")
-    rig.db.put(b"plain", b"2")
-    assert said in rig.kv(*line.split()).err
-    assert rig.kv("get", "none").err == "flaredb: none has no value\n"
-    assert rig.done("get", "plain", "--no-txn", *DB) == "2\n"
-
-
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
 def test_files_keep_expiry_times(rig, db, tmp_path, form):
     file = str(tmp_path / f"shop.{form}")
-    db.put(b"stays", b"1")
-    db.put(b"goes", b"2", ttl=9_000)
+    db.put(b"stays", b"{}")
+    db.put(b"goes", b"{}", ttl=9_000)
     rig.done("export", file, *DB)
     db.delete_range(everything=True)
     rig.done("import", file)
     assert (db.ttl(b"stays"), db.ttl(b"goes")) == (math.inf, pytest.approx(9_000, abs=HANG_S))
-    assert "the times at which 1 of the values expire; use --expiry" in rig.kv("export", "-", "--txn").err
+    assert "the times at which 1 of the values expire" in rig.kv("export", "-", "--objects").err
 
 
 def test_a_file_without_kinds_goes_into_the_database(rig, db):
     rig.stdin(b'{"key": "a", "value": "1"}\n{"key": "e", "value": "1", "flaredb_expires": "2001-01-01T00:00:00Z"}')
-    assert "1 pair that expired" in rig.kv("import", "-", *DB).err
-    assert (dict(db.scan()), dict(rig.db.scan())) == ({b"a": b"1"}, {})
+    assert "1 pair that expired" in rig.kv("import", "-").err
+    assert (dict(db.scan()), dict(rig.raw.scan())) == ({b"a": b"1"}, {})
 
 
 def test_the_shell(rig, db):

@@ -12,7 +12,6 @@ from flaredb import errors
 from flaredb.cli.guard import guarded
 from flaredb.cli.kv import importing
 from flaredb.cli.kv.formats import Entry
-from flaredb.client.database.sync_database import Database
 from flaredb.errors import UndeterminedError
 from flaredb.testing import AsyncMemoryClient
 from tests.cli.rig import run
@@ -21,20 +20,18 @@ from tests.patience import HANG_S
 
 @pytest.fixture
 def db(rig):
-    return Database(rig.db)
+    return rig.db
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("variable", "options", "is_database"),
     [
-        ("", "", False),
+        ("", "", True),
+        ("", "--pd pd:1", True),
         ("raw", "", False),
-        ("database", "", True),
-        ("", "--data database", True),
+        ("", "--data raw", False),
         ("database", "--data raw", False),
-        ("database", "--no-txn", False),
-        ("raw", "--txn", True),
+        ("raw", "--data database", True),
         ("raw", "--db pd:1", True),
         ("", "--db pd:1 --data raw", False),
     ],
@@ -46,14 +43,14 @@ def test_every_command_uses_the_chosen_data(variable, options, is_database, rig,
         return ran.out
 
     monkeypatch.setenv("FLAREDB_DATA", variable)
-    used, other = (db, rig.db) if is_database else (rig.db, db)
+    used, other = (db, rig.raw) if is_database else (rig.raw, db)
     other.put(b"a", b"other")
     watch = used.watch()
     kv("put a x")
     assert kv(f"watch --after {watch.revision} --limit 1") == "put\ta\tx\n"
     if is_database:
         watch.close()
-    rig.stdin(b'{"key": "b", "value": "y"}')
+    rig.stdin(b'{"key": "b", "value": "y", "flaredb_kind": "%b"}' % (b"txn" if is_database else b"plain"))
     for line in ("import -", "cas a x z", "increment n", "expire n 1h", "persist n", "delete n"):
         kv(line)
     assert (kv("get a"), kv("count"), kv("scan --keys-only")) == ("z\n", "2\n", "key\na\nb\n")
@@ -62,23 +59,24 @@ def test_every_command_uses_the_chosen_data(variable, options, is_database, rig,
 
 
 @pytest.mark.parametrize(
-    ("variable", "options", "first"), [("database", [], "1"), ("database", ["--data", "raw"], "2"), ("", [], "2")]
+    ("variable", "options", "first"),
+    [("", [], "1"), ("", ["--data", "raw"], "2"), ("raw", [], "2"), ("raw", ["--db", "pd:1"], "1")],
 )
 def test_a_line_of_the_shell_can_choose_again(variable, options, first, rig, db, monkeypatch):
     monkeypatch.setenv("FLAREDB_DATA", variable)
     db.put(b"k", b"1")
-    rig.db.put(b"k", b"2")
-    lines = ["get k --data raw", "get k --data database", "get k", "count --all-kinds", "begin", "get k", "commit"]
+    rig.raw.put(b"k", b"2")
+    lines = ["get k --data raw", "get k --data database", "get k"]
     ran = run("shell", *options, *(word for line in lines for word in ("-e", line)))
-    assert (ran.code, ran.out.split()) == (0, ["2", "1", first, "2", "OK", "1", "OK"])
+    assert (ran.code, ran.out.split()) == (0, ["2", "1", first])
 
 
 def test_the_option_may_stand_before_the_command(rig, db):
-    rig.done("--data", "database", "put", "k", "v")
-    assert db.get(b"k") == b"v"
+    rig.done("--data", "raw", "put", "k", "v")
+    assert rig.raw.get(b"k") == b"v"
 
 
-@pytest.mark.parametrize("line", ["kv put k v", "kv count --txn", "shell -e stores", "bench put", "ctl why key k"])
+@pytest.mark.parametrize("line", ["kv put k v", "kv count", "shell -e stores", "bench put", "ctl why key k"])
 def test_a_wrong_variable_is_refused(line, rig, monkeypatch):
     monkeypatch.setenv("FLAREDB_DATA", "db")
     ran = run(*line.split(), "--pd", "127.0.0.1:1")
@@ -88,23 +86,14 @@ def test_a_wrong_variable_is_refused(line, rig, monkeypatch):
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
-        ("put k v --data raw --txn", "contradicts"),
-        ("delete k --data database --no-txn", "contradicts"),
-        ("count --data raw --all-kinds", "cannot be combined"),
         ("size --data raw", "only on the database"),
         ("count --cf lock", "use --data raw"),
+        ("delete k --cf default", "use --data raw"),
     ],
 )
-def test_contradictions_are_refused(line, cause, rig, monkeypatch):
-    monkeypatch.setenv("FLAREDB_DATA", "database")
+def test_contradictions_are_refused(line, cause, rig):
     ran = rig.kv(*line.split())
     assert (ran.code, cause in ran.err) == (2, True)
-
-
-def test_a_file_of_the_database_is_not_imported_as_raw_data(rig, db):
-    rig.stdin(b'{"key": "k", "value": "v", "flaredb_kind": "txn"}')
-    ran = rig.kv("import", "-", "--data", "raw")
-    assert (ran.code, "belongs to the database" in ran.err, list(db.scan()), list(rig.db.scan())) == (1, True, [], [])
 
 
 @pytest.mark.parametrize("form", ["jsonl", "csv"])
@@ -112,17 +101,17 @@ def test_raw_data_moves_into_the_database(form, rig, db, tmp_path):
     file, locks = str(tmp_path / f"raw.{form}"), str(tmp_path / f"lock.{form}")
     pairs = {bytes([byte]) * 2: bytes([255 - byte, byte]) for byte in range(256)}
     pairs |= {b"hex:00": b"b'x'", b"key": b"value", b"empty": b"", b"taken": b"raw"}
-    rig.db.put_many(pairs)
-    rig.db.expire(b"key", 9_000)
-    rig.db.put(b"key", b"other family", cf="lock")
+    rig.raw.put_many(pairs)
+    rig.raw.expire(b"key", 9_000)
+    rig.raw.put(b"key", b"other family", cf="lock")
     db.put(b"taken", b"database")
-    rig.kv("export", file, "--data", "raw", "--expiry")
+    rig.kv("export", file, "--data", "raw")
     rig.kv("export", locks, "--data", "raw", "--cf", "lock")
     assert "1 had a value already" in rig.done("import", file, "--data", "database", "--if-absent")
     rig.done("import", locks, "--data", "database", "--into-prefix", "lock/")
     assert dict(db.scan()) == pairs | {b"taken": b"database", b"lock/key": b"other family"}
     assert (db.ttl(b"key"), db.ttl(b"empty")) == (pytest.approx(9_000, abs=HANG_S), math.inf)
-    assert dict(rig.db.scan()) == pairs
+    assert dict(rig.raw.scan()) == pairs
 
 
 def test_an_interrupted_move_goes_on(rig, db, tmp_path, monkeypatch):
@@ -133,8 +122,8 @@ def test_an_interrupted_move_goes_on(rig, db, tmp_path, monkeypatch):
 
     file, put = str(tmp_path / "raw.jsonl"), importing._put_timed
     pairs = {b"%03d" % number: b"v" for number in range(200)}
-    rig.db.put_many(pairs)
-    rig.done("export", file, "--data", "raw", "--expiry")
+    rig.raw.put_many(pairs)
+    rig.done("export", file, "--data", "raw")
     monkeypatch.setattr(importing, "BATCH_PAIRS", 10)
     with monkeypatch.context() as failing:
         failing.setattr(importing, "_put_timed", fail_in_the_middle)
@@ -169,43 +158,27 @@ def test_a_batch_is_retried_if_reading_the_file_used_up_its_time(pause_s, code, 
     assert (failed, db.get(b"1")) == ([True], None if code else b"v")
 
 
-@pytest.mark.parametrize(("variable", "keys"), [("database", "1 database key"), ("", "2 raw keys")])
+@pytest.mark.parametrize(("variable", "keys"), [("", "1 database key"), ("raw", "2 raw keys")])
 def test_the_question_before_a_delete_names_the_data(variable, keys, rig, db, monkeypatch):
     monkeypatch.setenv("FLAREDB_DATA", variable)
     db.put(b"a", b"")
-    rig.db.put_many({b"a": b"", b"b": b""})
+    rig.raw.put_many({b"a": b"", b"b": b""})
     rig.stdin(b"n\n", is_terminal=True)
     ran = rig.kv("delete", "--all")
     assert f"Delete every key ({keys})?" in ran.out + ran.err
 
 
-def test_deleting_the_moved_raw_data_does_not_suggest_deleting_the_database(rig, db):
-    db.put(b"a", b"moved")
-    rig.db.put(b"a", b"raw")
-    rig.done("delete", "--all", "--yes", "--data", "raw")
-    assert (list(rig.db.scan()), db.get(b"a")) == ([], b"moved")
+@pytest.mark.parametrize("words", [[], ["kv"], ["shell"], ["table"]])
+def test_the_introduction_of_the_help_does_not_mention_raw_data(words):
+    assert "raw" not in run(*words, "--help").out.partition("Options:")[0]
 
 
-@pytest.mark.parametrize(
-    ("form", "options", "lost"),
-    [("csv", [], 3), ("csv", ["--hex"], 3), ("csv", ["--expiry"], len("2030-01-31T12:00:00.000Z\n")), ("jsonl", [], 5)],
-)
-def test_an_export_that_was_cut_off_is_reported(form, options, lost, rig, tmp_path):
-    file = tmp_path / f"raw.{form}"
-    rig.db.put_many({b"a": b"first", b"b": b"second"}, ttl=9_000)
-    rig.kv("export", str(file), *options)
-    rig.done("import", str(file), "--data", "database")
-    file.write_bytes(file.read_bytes()[:-lost])
-    assert "the file may be cut off" in rig.kv("import", str(file), "--data", "database").err
-
-
-@pytest.mark.parametrize("line", ["get k", "import - --format csv", "count --data database"])
+@pytest.mark.parametrize("line", ["get k", "import - --format csv", "count"])
 def test_a_timeout_names_the_option(line, rig, monkeypatch):
     def time_out(*_arguments, **_options):
         raise errors.TimeoutError("the deadline passed; to wait longer, pass timeout=")
 
-    for name in ("get", "get_many", "put_many", "snapshot", "transaction"):
-        monkeypatch.setattr(AsyncMemoryClient, name, time_out)
+    monkeypatch.setattr(AsyncMemoryClient, "_run", time_out)
     rig.stdin(b"key,value\nk,v\n")
     ran = rig.kv(*line.split())
     assert (ran.code, "to wait longer, use --timeout\n" in ran.err) == (1, True)

@@ -18,6 +18,7 @@ from flaredb.cli.output import tsv_line
 PIECES = [*",;\t\n\r \"'=-@|\0\x1b\u202e\ufeffa1é", "key", "value", "Key", "sep=", "id", "b'", 'escaped:"', "'=1"]
 TEXTS = st.lists(st.sampled_from(PIECES), max_size=3).map("".join)
 PAIRS = st.dictionaries(TEXTS.map(str.encode), TEXTS.map(str.encode), max_size=4).map(lambda rows: sorted(rows.items()))
+HEADER = "key,value,flaredb_kind,flaredb_expires\n"
 FORMS = st.sampled_from(["csv", "jsonl"])
 SEEDED = settings(derandomize=True, max_examples=150, deadline=None)
 
@@ -32,10 +33,10 @@ def compact(fields):
 
 @pytest.mark.thorough
 @SEEDED
-@given(PAIRS, FORMS, st.booleans(), st.booleans())
-def test_pairs_come_back(pairs, form, is_hex, has_more):
+@given(PAIRS, FORMS, st.booleans())
+def test_pairs_come_back(pairs, form, is_hex):
     target = io.StringIO(newline="")
-    writer = PairWriter(target, form, is_hex, has_more, has_more)
+    writer = PairWriter(target, form, "txn", is_hex)
     for pair in pairs:
         writer.write(*pair)
     assert [entry[1:3] for entry in read_entries(lines_of(target), form, False)] == pairs
@@ -92,7 +93,7 @@ def test_scripts_read_tsv_as_version_0_1_printed_it(text, rig):
 
 @pytest.mark.parametrize(
     ("value", "more", "written"),
-    [(b"+49 30", [], "key,value\nk,+49 30\n"), (b'{"@":"+49 30"}', ["--objects"], "@\n+49 30\n")],
+    [(b"+49 30", [], f"{HEADER}k,+49 30,txn,\n"), (b'{"@":"+49 30"}', ["--objects"], "@\n+49 30\n")],
 )
 def test_an_export_for_a_program_keeps_formulas(value, more, written, rig):
     rig.db.put(b"k", value)
@@ -103,7 +104,7 @@ def test_an_export_for_a_program_keeps_formulas(value, more, written, rig):
 
 def test_numbers_and_our_own_words_stay(rig):
     rig.db.put(b"n", b"-1.5")
-    assert rig.kv("export", "-", "--format", "csv").out == "key,value\nn,-1.5\n"
+    assert rig.kv("export", "-", "--format", "csv").out == f"{HEADER}n,-1.5,txn,\n"
     assert tsv_line(["-inf", "+inf", "-", "--addr", "+3"]) == "-inf\t+inf\t-\t--addr\t+3"
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,11 +13,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from flaredb.aio import Snapshot, Transaction
 from flaredb.cli.kv import importing
 from flaredb.cli.kv.formats import BadLine, read_entries
 from flaredb.cli.kv.progress import LINE_EVERY_S, Progress, time_text
 from flaredb.errors import UndeterminedError
-from flaredb.testing import AsyncMemoryClient
 from tests.cli.rig import Rig
 
 ODD = {
@@ -55,7 +54,7 @@ def test_any_pairs_come_back(pairs: list[tuple[bytes, str]], is_csv: bool) -> No
 
     form = "csv" if is_csv else "jsonl"
     target = io.StringIO(newline="")
-    writer = PairWriter(target, form, is_hex=False)
+    writer = PairWriter(target, form, "txn")
     raw = [(key, value.encode("utf-8", "replace")) for key, value in pairs]
     for key, value in raw:
         writer.write(key, value)
@@ -66,9 +65,10 @@ def test_any_pairs_come_back(pairs: list[tuple[bytes, str]], is_csv: bool) -> No
 def test_export_of_a_range_to_standard_output(rig: Rig) -> None:
     rig.db.put_many(ODD)
     ran = rig.kv("export", "-", "--start", "a", "--end", "c", "--format", "csv")
-    assert (ran.code, ran.out) == (0, "key,value\na,1\nb,\n")
+    assert (ran.code, ran.out) == (0, "key,value,flaredb_kind,flaredb_expires\na,1,txn,\nb,,txn,\n")
     assert ran.err.startswith("flaredb: exported 2 pairs in ")
-    assert rig.kv("export", "-", "--prefix", "d", "--hex").out == '{"key_hex": "6400ff", "value_hex": "80"}\n'
+    ran = rig.kv("export", "-", "--prefix", "d", "--hex")
+    assert ran.out == '{"key_hex": "6400ff", "value_hex": "80", "flaredb_kind": "txn"}\n'
 
 
 def test_a_file_is_replaced_only_by_force_and_only_when_whole(
@@ -85,21 +85,12 @@ def test_a_file_is_replaced_only_by_force_and_only_when_whole(
         raise UndeterminedError("broken")
 
     with monkeypatch.context() as patch:
-        patch.setattr(AsyncMemoryClient, "scan", broken)
+        patch.setattr(Snapshot, "scan_with_expiry", broken)
         assert rig.kv("export", str(file), "--force").code == 1
     assert [path.name for path in tmp_path.iterdir()] == ["pairs.csv"]
     assert file.read_text() == "before"
     rig.done("export", str(file), "--force")
-    assert file.read_text() == "key,value\nk,v\n"
-
-
-def test_an_export_says_that_it_has_no_expiry(rig: Rig, tmp_path: Path) -> None:
-    rig.db.put(b"k", b"v", ttl=60)
-    file = str(tmp_path / "pairs.csv")
-    assert "without the times at which values expire" in rig.done("export", file)
-    assert "without the times at which values expire" in rig.kv("export", "-").err
-    rig.done("import", file)
-    assert rig.db.ttl(b"k") == math.inf
+    assert file.read_text() == "key,value,flaredb_kind,flaredb_expires\nk,v,txn,\n"
 
 
 def test_import_from_standard_input(rig: Rig) -> None:
@@ -231,15 +222,15 @@ def test_an_import_tells_how_far_it_came_when_writes_fail(
 ) -> None:
     file = tmp_path / "pairs.csv"
     file.write_bytes(numbered(5_000))
-    put_many = AsyncMemoryClient.put_many
+    put_many = Transaction.put_many
 
-    async def failing(self: AsyncMemoryClient, pairs: dict[bytes, bytes], **options: Any) -> None:
+    async def failing(self: Transaction, pairs: dict[bytes, bytes], **options: Any) -> None:
         if b"k02000" in pairs:
             raise UndeterminedError("nobody said what became of it")
         await put_many(self, pairs, **options)
 
     with monkeypatch.context() as patch:
-        patch.setattr(AsyncMemoryClient, "put_many", failing)
+        patch.setattr(Transaction, "put_many", failing)
         ran = rig.kv("import", str(file))
     assert ran.code == 1
     assert ran.err.startswith(f"flaredb: {file}: nobody said what became of it\n")
@@ -253,16 +244,16 @@ def test_of_a_key_that_is_there_twice_the_later_line_counts(rig: Rig, monkeypatc
     import asyncio
 
     monkeypatch.setattr(importing, "BATCH_PAIRS", 2)
-    put_many = AsyncMemoryClient.put_many
+    put_many = Transaction.put_many
     batches = []
 
-    async def slower_and_slower(self: AsyncMemoryClient, pairs: dict[bytes, bytes], **options: Any) -> None:
+    async def slower_and_slower(self: Transaction, pairs: dict[bytes, bytes], **options: Any) -> None:
         batches.append(pairs)
         for _ in range(100 - len(batches)):
             await asyncio.sleep(0)
         await put_many(self, pairs, **options)
 
-    monkeypatch.setattr(AsyncMemoryClient, "put_many", slower_and_slower)
+    monkeypatch.setattr(Transaction, "put_many", slower_and_slower)
     rig.stdin(b"a,1\nb,1\na,2\nc,1\nd,1\na,3\nb,2\n")
     rig.done("import", "-", "--format", "csv")
     assert dict(rig.db.scan()) == {b"a": b"3", b"b": b"2", b"c": b"1", b"d": b"1"}
@@ -275,14 +266,14 @@ def test_few_batches_are_under_way(rig: Rig, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(importing, "BATCH_PAIRS", 1)
     under_way = most = 0
 
-    async def counted(self: AsyncMemoryClient, pairs: dict[bytes, bytes], **options: Any) -> None:
+    async def counted(self: Transaction, pairs: dict[bytes, bytes], **options: Any) -> None:
         nonlocal under_way, most
         under_way += 1
         most = max(most, under_way)
         await asyncio.sleep(0)
         under_way -= 1
 
-    monkeypatch.setattr(AsyncMemoryClient, "put_many", counted)
+    monkeypatch.setattr(Transaction, "put_many", counted)
     rig.stdin(numbered(100))
     rig.done("import", "-", "--format", "csv")
     assert most == importing.BATCHES_AT_ONCE
@@ -316,19 +307,21 @@ def test_ctrl_c_tells_how_far_an_import_came(
     request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
     file = tmp_path / "pairs.csv"
     file.write_bytes(numbered(5_000))
-    put_many = AsyncMemoryClient.put_many
+    write = importing.Writing._write
     has_written = asyncio.Event()
 
-    async def interrupted(self: AsyncMemoryClient, pairs: dict[bytes, bytes], **options: Any) -> None:
-        if b"k01000" in pairs:
+    async def interrupted(self: importing.Writing, entries: list[Any]) -> tuple[int, int]:
+        keys = {entry.key for entry in entries}
+        if b"k01000" in keys:
             await has_written.wait()
             signal.raise_signal(signal.SIGINT)
             await asyncio.sleep(10)  # it may be noticed a moment later
-        await put_many(self, pairs, **options)
-        if b"k00001" in pairs:
+        left_out = await write(self, entries)
+        if b"k00001" in keys:
             has_written.set()
+        return left_out
 
-    monkeypatch.setattr(AsyncMemoryClient, "put_many", interrupted)
+    monkeypatch.setattr(importing.Writing, "_write", interrupted)
     ran = rig.kv("import", str(file))
     assert (ran.code, ran.out) == (130, "")
     found = re.search(r"every pair up to line ([\d,]+) is written; go on with --skip (\d+)\n", ran.err)
@@ -344,6 +337,6 @@ def test_an_import_does_not_call_an_unconfirmed_batch_unwritten(rig: Rig, monkey
     async def unanswered(*_: Any, **__: Any) -> None:
         raise UndeterminedError("no response")
 
-    monkeypatch.setattr(AsyncMemoryClient, "put_many", unanswered)
+    monkeypatch.setattr(Transaction, "put_many", unanswered)
     rig.stdin(b'{"key": "k", "value": "v"}')
     assert "no write was confirmed; import it again" in rig.kv("import", "-").err

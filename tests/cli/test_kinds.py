@@ -1,88 +1,111 @@
-"""Export, import, count and delete with plain data, transactional data and expiry times."""
+"""Export, import, count and delete with raw data, the database and expiry times."""
 
 from __future__ import annotations
 
+import json
 import math
 
 import pytest
 
 from flaredb.cli.kv.formats import PairWriter
-from flaredb.client.core.txn import single_calls
 from flaredb.errors import UndeterminedError
-from flaredb.testing import AsyncMemoryClient
 
+RAW = ("--data", "raw")
 PLAIN = {b"a": b"plain", b"s": b"session"}
 TXN = {b"a": b"txn", b"b": b"long" * 100, b"c": b""}
 
 
 @pytest.fixture(autouse=True)
 def both_kinds(rig):
-    rig.db.put_many(PLAIN)
-    rig.db.expire(b"s", 9_000)
-    for pairs in ({b"a": b"old", b"gone": b"x"}, TXN):
-        with rig.db.transaction() as txn:
-            txn.delete(b"gone")
-            txn.put_many(pairs)
+    rig.raw.put_many(PLAIN)
+    rig.raw.expire(b"s", 9_000)
+    rig.db.put_many({b"a": b"old", b"gone": b"x"})
+    rig.db.delete(b"gone")
+    rig.db.put_many(TXN)
 
 
 def stored(rig):
-    with rig.db.snapshot() as snapshot:
-        return dict(rig.db.scan()), dict(snapshot.scan())
+    return dict(rig.raw.scan()), dict(rig.db.scan())
+
+
+def export_and_delete(rig, folder, form):
+    """Returns the arguments that import each kind."""
+    both = [str(folder / f"raw.{form}"), *RAW], [str(folder / f"database.{form}")]
+    for file, *options in both:
+        rig.done("export", file, *options)
+        rig.done("delete", "--all", "--yes", *options)
+    return both
 
 
 def test_only_what_is_missing_comes_back(rig, tmp_path):
-    file = str(tmp_path / "all.jsonl")
-    rig.done("export", file, "--all-kinds", "--expiry")
-    rig.done("delete", "--all", "--all-kinds", "--yes")
-    rig.done("put", "a", "newer")
-    rig.done("put", "--txn", "b", "")
-    told = rig.done("import", file, "--if-absent")
-    assert (told.startswith("imported 3 pairs"), "2 had a value already" in told) == (True, True)
+    both = export_and_delete(rig, tmp_path, "jsonl")
+    rig.done("put", "a", "newer", *RAW)
+    rig.done("put", "b", "")
+    for words in both:
+        assert "1 had a value already" in rig.done("import", *words, "--if-absent")
+        assert rig.done("import", *words, "--if-absent").startswith("imported 0 pairs")
     assert stored(rig) == (PLAIN | {b"a": b"newer"}, TXN | {b"b": b""})
-    assert rig.db.ttl(b"s") <= 9_001
-    assert rig.done("import", file, "--if-absent").startswith("imported 0 pairs")
+    assert rig.raw.ttl(b"s") <= 9_001
 
 
 @pytest.mark.parametrize("form", ["csv", "jsonl"])
-def test_everything_comes_back(form, rig, tmp_path, monkeypatch):
-    monkeypatch.setattr(single_calls, "BATCH_KEYS", 2)
-    file = str(tmp_path / f"all.{form}")
-    assert rig.done("count", "--all-kinds") == "5\n"
-    assert rig.done("export", file, "--all-kinds", "--expiry").startswith("exported 5 pairs")
-    rig.done("delete", "--all", "--all-kinds", "--yes")
-    rig.done("import", file, "--dry-run")
-    assert stored(rig) == ({}, {})
-    rig.done("import", file)
-    assert stored(rig) == (PLAIN, TXN)
-    assert (rig.db.ttl(b"a"), 8_000 < rig.db.ttl(b"s") <= 9_001) == (math.inf, True)
+def test_everything_comes_back(form, rig, tmp_path):
+    rig.db.expire(b"b", 9_000)
+    both = export_and_delete(rig, tmp_path, form)
+    for options, result in ((["--dry-run"], ({}, {})), ([], (PLAIN, TXN))):
+        for words in both:
+            rig.done("import", *words, *options)
+        assert stored(rig) == result
+    for calls, key in ((rig.raw, b"s"), (rig.db, b"b")):
+        assert (calls.ttl(b"a"), 8_000 < calls.ttl(key) <= 9_001) == (math.inf, True)
 
 
 @pytest.mark.parametrize(
-    ("line", "note"),
+    ("kinds", "variable", "options", "places"),
     [
-        ("count", "not counted: 3 database keys"),
-        ("export - --start b", "not exported: 2 database keys"),
-        ("export - --txn", "not exported: 2 raw keys"),
-        ("delete --all --yes", "not deleted: 3 database keys"),
-        ("delete a s", "not deleted: 1 database key;"),
+        ("txn", "", "", "txn"),
+        ("txn", "raw", "", "txn"),
+        ("txn", "", "--data raw", "leave --data out"),
+        ("plain", "", "", "add --data raw, or --data database"),
+        ("plain", "database", "--db pd:1", "add --data raw, or --data database"),
+        ("plain", "raw", "", "plain"),
+        ("plain", "", "--data raw", "plain"),
+        ("plain", "", "--data database", "txn"),
+        ("plain txn", "raw", "", "plain txn"),
+        ("plain txn", "raw", "--db pd:1", "plain txn"),
+        ("none", "", "", "add --data database or --data raw"),
+        ("none", "", "--db pd:1", "txn"),
+        ("none", "database", "", "txn"),
+        ("none", "raw", "", "plain"),
     ],
 )
-def test_what_is_left_out_is_named(line, note, rig):
+def test_where_the_pairs_of_a_file_go(kinds, variable, options, places, rig, monkeypatch):
+    """Up to 0.11, a file could have both kinds, and one of raw data alone did not name its kind."""
+    monkeypatch.setenv("FLAREDB_DATA", variable)
+    marks = [{} if kind == "none" else {"flaredb_kind": kind} for kind in kinds.split()]
+    rig.stdin("\n".join(json.dumps({"key": "new", "value": "1"} | mark) for mark in marks).encode())
+    ran = rig.kv("import", "-", *options.split())
+    found = " ".join(kind for kind, pairs in zip(("plain", "txn"), stored(rig), strict=True) if b"new" in pairs)
+    if "--data" in places:
+        assert (ran.code, places in ran.err, found) == (1, True, "")
+    else:
+        assert (ran.code, ran.err, found) == (0, "", places)
+
+
+@pytest.mark.parametrize("form", ["csv", "jsonl"])
+@pytest.mark.parametrize("options", [RAW, ("--data", "database")])
+def test_an_export_that_is_cut_off_in_a_value_stores_no_part_of_it(form, options, rig):
+    rig.done("put", "z", "125000", *options)
+    text = rig.kv("export", "-", "--format", form, *options).out
+    rig.stdin(text[: text.index("125000") + 3].encode())
+    ran = rig.kv("import", "-", "--format", form, *options)
+    assert (ran.code, "may be cut off" in ran.err, rig.done("get", "z", *options)) == (1, True, "125000\n")
+
+
+@pytest.mark.parametrize("line", ["count", "export - --objects --prefix s", "get s", "scan --prefix s", "delete s"])
+def test_commands_on_the_database_say_nothing_of_raw_data(line, rig):
     ran = rig.kv(*line.split())
-    assert (ran.code, note in ran.err, stored(rig)[1]) == (0, True, TXN)
-
-
-def test_a_failed_look_at_the_other_kind_does_not_fail_the_command(rig, monkeypatch):
-    def refuse(*_arguments, **_options):
-        raise UndeterminedError("no transactions here")
-
-    monkeypatch.setattr(AsyncMemoryClient, "snapshot", refuse)
-    ran = rig.kv("count")
-    assert (ran.code, ran.out, "if there are any" in ran.err) == (0, "2\n", True)
-
-
-def test_the_limit_is_for_both_kinds(rig):
-    assert [rig.kv("export", "-", "--all-kinds", "--limit", limit).out.count("\n") for limit in "23"] == [2, 3]
+    assert ("raw" in ran.out + ran.err, stored(rig)) == (False, (PLAIN, TXN))
 
 
 def test_a_transactional_export_is_of_one_moment(rig, monkeypatch):
@@ -96,31 +119,30 @@ def test_a_transactional_export_is_of_one_moment(rig, monkeypatch):
         write(self, key, *more)
 
     monkeypatch.setattr(PairWriter, "write", write_and_change)
-    assert rig.kv("export", "-", "--txn", "--format", "csv").out.endswith("n2999,before,txn\n")
+    assert rig.kv("export", "-", "--format", "csv").out.endswith("n2999,before,txn,\n")
     assert stored(rig)[1][b"n2999"] == b"after"
 
 
 def test_any_file_can_become_transactional(rig):
     rig.stdin(b'{"key": "d", "value": "1", "kind": "plain"}')
-    rig.done("import", "-", "--txn")
+    rig.done("import", "-", "--data", "database")
     assert stored(rig) == (PLAIN, TXN | {b"d": b"1"})
-    rig.done("delete", "--txn", "--start", "b", "--in-batches", "--yes")
+    rig.done("delete", "--start", "b", "--in-batches", "--yes")
     assert stored(rig) == (PLAIN, {b"a": b"txn"})
 
 
 def test_the_size_is_that_of_the_transactional_data(rig):
     size_bytes = sum(len(key) + len(value) for key, value in TXN.items())
     assert rig.done("size") == f"about {len(TXN)} keys and {size_bytes:,} bytes\n"
-    assert "the range has 1 raw key" in rig.kv("size", "--prefix", "s").err
 
 
 def test_expired_pairs_are_left_out_and_counted(rig):
-    line = b'{"key": "e", "value": "1", "flaredb_expires": "2001-01-01T00:00:00Z"}'
+    line = b'{"key": "e", "value": "1", "flaredb_kind": "txn", "flaredb_expires": "2001-01-01T00:00:00Z"}'
     rig.stdin(line)
     ran = rig.kv("import", "-")
     assert ("imported 0 pairs" in ran.out, "1 pair that expired" in ran.err, rig.db.get(b"e")) == (True, True, None)
     rig.stdin(line)
-    rig.done("import", "-", "--no-expiry", "--no-txn")
+    rig.done("import", "-", "--no-expiry")
     assert rig.db.ttl(b"e") == math.inf
 
 
@@ -128,13 +150,13 @@ def test_expired_pairs_are_left_out_and_counted(rig):
     ("cells", "options", "cause"),
     [
         ("raw,", [], "write plain or txn"),
-        ("plain,", ["--txn"], "is raw data"),
         ("txn,", ["--cf", "lock"], "leave --cf out"),
         ("plain,2999-01-01T00:00Z", ["--cf", "lock"], "--no-expiry"),
         ("plain,2999-01-01 00:00", [], "with its zone"),
     ],
 )
-def test_contradictions_are_refused(cells, options, cause, rig):
+def test_contradictions_are_refused(cells, options, cause, rig, monkeypatch):
+    monkeypatch.setenv("FLAREDB_DATA", "raw")
     rig.stdin(f"key,value,flaredb_kind,flaredb_expires\nn,1,{cells}\n".encode())
     ran = rig.kv("import", "-", "--format", "csv", *options)
     assert (ran.code, cause in ran.err, stored(rig)) == (1, True, (PLAIN, TXN))
@@ -146,5 +168,5 @@ def test_ok_comes_after_the_commit(line, rig, monkeypatch):
         raise UndeterminedError("no answer")
 
     monkeypatch.setattr("flaredb.client.core.txn.commit.stages.commit", fail)
-    ran = rig.kv(*line.split(), "--txn")
+    ran = rig.kv(*line.split())
     assert (ran.code, ran.out) == (1, "")

@@ -118,13 +118,14 @@ def test_deleting_a_range_asks_on_a_terminal(rig: Rig) -> None:
     rig.stdin(b"n\n", is_terminal=True)
     ran = rig.kv("delete", "--prefix", "p/")
     assert ran.code == 130
-    assert "Delete every key that starts with p/ (2 raw keys)? [y/N]" in ran.out + ran.err
+    assert "Delete every key that starts with p/ (2 database keys)? [y/N]" in ran.out + ran.err
     rig.stdin(b"y\n", is_terminal=True)
     assert rig.kv("delete", "--prefix", "p/").code == 0
     assert list(rig.db) == [b"z"]
 
 
-def test_column_families(rig: Rig) -> None:
+def test_column_families(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("FLAREDB_DATA", "raw")
     rig.done("put", "k", "v", "--cf", "lock")
     assert rig.kv("get", "k").code == 3
     assert rig.done("get", "--cf", "lock", "k") == "v\n"
@@ -182,7 +183,7 @@ def test_counters_and_values_that_expire(rig: Rig) -> None:
     for line in (("ttl", "x"), ("expire", "x", "1"), ("persist", "x")):
         ran = rig.kv(*line)
         assert (ran.code, ran.out, ran.err) == (3, "", "flaredb: x has no value\n")
-    assert rig.kv("ttl", "n", "--cf", "lock").code == 2
+    assert rig.kv("ttl", "n", "--cf", "lock", "--data", "raw").code == 2
 
 
 @pytest.mark.parametrize(("case", "arguments", "words"), WRONG, ids=[row[0] for row in WRONG])
@@ -195,7 +196,7 @@ def test_wrong_use_is_one_line_and_code_2(case: str, arguments: list[str], words
 
 
 def test_a_failure_is_one_line_and_code_1(rig: Rig) -> None:
-    ran = rig.kv("put", "k", "v", "--ttl", "5", "--cf", "lock")
+    ran = rig.kv("put", "k", "v", "--ttl", "5", "--cf", "lock", "--data", "raw")
     assert (ran.code, ran.out, ran.err.count("\n")) == (1, "", 1)
     ran = rig.kv("import", "/no/such.csv")
     assert (ran.code, ran.err) == (1, "flaredb: /no/such.csv: No such file or directory\n")
@@ -221,7 +222,8 @@ async def test_while_pd_waits_for_stores_its_address_is_not_doubted(tmp_path: Pa
 
 
 @pytest.mark.thorough
-def test_get_loads_only_what_it_needs() -> None:
+@pytest.mark.parametrize(("data", "needed"), [("database", ["msgspec"]), ("raw", [])])
+def test_get_loads_only_what_it_needs(data: str, needed: list[str]) -> None:
     """The guard of `flaredb kv get`'s start: bench/calls/cold_start.py has the figure."""
     heavy = {
         *("uvloop", "rich", "aiohttp", "rocksdict", "msgspec", "prompt_toolkit", "tomllib", "difflib", "json"),
@@ -230,8 +232,8 @@ def test_get_loads_only_what_it_needs() -> None:
     }
     code = (
         "import sys\nfrom flaredb.cli.main import main\n"
-        "try: main(['kv', 'get', 'k', '--pd', '127.0.0.1:1', '--timeout', '100ms'])\n"
+        f"try: main(['kv', 'get', 'k', '--data', '{data}', '--pd', '127.0.0.1:1', '--timeout', '100ms'])\n"
         f"except SystemExit: print(sorted({heavy!r} & set(sys.modules)))"
     )
     ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert ran.stdout == "[]\n"
+    assert ran.stdout == f"{needed}\n"

@@ -12,6 +12,7 @@ from unittest import mock
 
 import pytest
 
+from flaredb import Database
 from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster
 from tests.cli.rig import run
@@ -60,15 +61,15 @@ def test_data_goes_in_and_out_over_regions(cluster: Cluster, tmp_path: Path) -> 
     assert [json.loads(line)["key"] for line in scanned][:2] == ["row/4999", "row/4998"]
     file = tmp_path / "out.csv"
     done(cluster, "kv", "export", str(file))
-    assert file.read_text() == "key,value\n" + rows
+    assert file.read_text() == "key,value,flaredb_kind,flaredb_expires\n" + rows.replace("\n", ",txn,\n")
     assert done(cluster, "kv", "cas", "row/0000", "value 0", "hex:00") == "OK\n"
     assert done(cluster, "kv", "delete", "--prefix", "row/", "--yes") == "OK\n"
     assert done(cluster, "kv", "count") == "0\n"
 
 
 def test_a_watch_prints_changes_and_can_go_on(cluster: Cluster) -> None:
-    with cluster.connect() as db:
-        revision = db.watch(prefix=b"watched/", old_values=True).revision
+    with Database(cluster.connect()) as db, db.watch(prefix=b"watched/", old_values=True) as begun:
+        revision = begun.revision
         db.put(b"watched/1", b"a")
         db.delete(b"watched/1")
     watch = ("kv", "watch", "--prefix", "watched/")
@@ -116,14 +117,13 @@ def test_a_closed_standard_input_is_no_empty_value(cluster: Cluster) -> None:
     assert done(cluster, "kv", "get", "kept") == "value\n"
 
 
-def test_keys_of_the_database_are_looked_up_where_they_are_stored(cluster: Cluster, monkeypatch) -> None:
+def test_keys_of_the_database_are_looked_up_where_they_are_stored(cluster: Cluster) -> None:
     def region(line: str) -> int:
         ran = run(*line.split(), "--pd", cluster.url, "-o", "json")
         assert ran.code == 0, ran
         found = json.loads(ran.out)
         return found.get("region_id") or found.get("id") or found["regions"][0]["id"]
 
-    monkeypatch.setenv("FLAREDB_DATA", "database")
     low, high = "zone/east/1", "zone/east/2"  # encoded, both are above the raw keys
     split = run(
         "ctl", "region", "split", str(region(f"ctl why key {low}")), "--keys", high, "--wait", "-u", cluster.url
@@ -136,8 +136,7 @@ def test_keys_of_the_database_are_looked_up_where_they_are_stored(cluster: Clust
     assert json.loads(where.out)["region"] == region(f"ctl why key {high}")
 
 
-def test_the_database_can_be_measured(cluster: Cluster, monkeypatch) -> None:
-    monkeypatch.setenv("FLAREDB_DATA", "database")
+def test_the_database_can_be_measured(cluster: Cluster) -> None:
     options = ["--seconds", "0.2", "--warm-up", "0", "--keys", "50", "--concurrency", "2", "--timeout", str(HANG_S)]
     assert json.loads(flaredb(cluster, "bench", "mixed", *options, "-o", "json").stdout)["load"]["data"] == "database"
     with cluster.connect() as raw:

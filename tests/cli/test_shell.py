@@ -80,7 +80,7 @@ def test_a_line_that_fails_is_named_and_the_rest_goes_on(rig: Rig) -> None:
 
 
 def test_stop_on_error(rig: Rig) -> None:
-    rig.stdin(b"get nothing\ncas a 0 1\nput a 1 --ttl 5 --cf lock\nput b 2\n")
+    rig.stdin(b"get nothing\ncas a 0 1\nput a 1 --ttl 5 --cf lock --data raw\nput b 2\n")
     ran = run("shell", "--stop-on-error")
     assert (ran.code, ran.out) == (1, "")
     assert ran.err.splitlines()[:2] == [

@@ -110,7 +110,7 @@ def test_a_dry_run_meets_what_the_table_refuses(rig, seats, text):
 @pytest.mark.parametrize("command", ["table", "kv", "kv --if-absent"])
 def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monkeypatch, tmp_path, command):
     table, file = seats("seats", *(Seat(n, f"g{n}") for n in range(60))), str(tmp_path / "short.jsonl")
-    rig.done("export", file, "--txn")
+    rig.done("export", file)
     table.put_many(Seat(n, f"old{n}", note="x" * 200_000 * (n > 10)) for n in range(60))
     held, write = [], table_pairs.StoredRows.write
 

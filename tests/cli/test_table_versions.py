@@ -83,10 +83,10 @@ def test_an_import_leaves_the_version_of_a_row_that_it_keeps(rig, db):
 def test_kv_import_restores_a_table_in_the_middle_of_an_upgrade(rig, tmp_path):
     with MemoryDatabase(rig.store) as db:
         in_dollars(db).put_many([Item("a", 1), Item("b", 100)])
-        rig.done("export", str(tmp_path / "before.jsonl"), "--txn")
+        rig.done("export", str(tmp_path / "before.jsonl"))
         indexes = {"price": flaredb.Unique("price")}
         in_cents(db, indexes).delete("none")  # upgrades the definition, so the index starts anew
-        rig.done("export", str(tmp_path / "during.jsonl"), "--txn")
+        rig.done("export", str(tmp_path / "during.jsonl"))
         rig.done("import", str(tmp_path / "during.jsonl"), "--into-prefix", "copy/")
         copy = in_cents(db.view("copy/"), indexes)
         copy.build_indexes()
@@ -119,10 +119,10 @@ def test_kv_import_continues_behind_the_definition_of_a_half_upgraded_table(rig,
     with MemoryDatabase(rig.store) as db:
         in_dollars(db).put_many([Item("a", 1), Item("b", 100)])
         in_cents(db, indexes).delete("none")
-        rig.done("export", str(file), "--txn", *options)
+        rig.done("export", str(file), *options)
         start.write_text("".join(lines := file.read_text().splitlines(True)[:-1]))
-        rig.done("import", str(start), "--txn", "--into-prefix", "copy/")
-        ran = rig.kv("import", str(file), "--txn", "--into-prefix", "copy/", "--skip", str(len(lines)))
+        rig.done("import", str(start), "--into-prefix", "copy/")
+        ran = rig.kv("import", str(file), "--into-prefix", "copy/", "--skip", str(len(lines)))
         assert (ran.code, ran.err) == (0, "")
         (copy := in_cents(db.view("copy/"), indexes)).build_indexes()
         assert [item.price for item in copy.index("price").scan()] == [100, 10_000]

@@ -1,4 +1,4 @@
-"""Transactions on the command line: ``flaredb kv --txn``, and begin, commit and rollback in the shell."""
+"""Transactions on the command line: begin, commit and rollback in the shell."""
 
 from __future__ import annotations
 
@@ -8,23 +8,6 @@ from flaredb.cli.shell.lines import Lines
 from tests.cli.rig import Rig, run
 
 
-def test_the_data_of_transactions_is_apart(rig: Rig) -> None:
-    rig.done("put", "k", "raw")
-    rig.done("put", "--txn", "k", "txn")
-    assert (rig.done("get", "k"), rig.done("get", "--txn", "k")) == ("raw\n", "txn\n")
-    assert rig.done("cas", "--txn", "k", "txn", "new") == "OK\n"
-    assert rig.kv("put", "--txn", "--if-absent", "k", "x").code == 3
-    assert rig.kv("cas", "--txn", "k", "txn", "x").code == 3
-    rig.done("put", "--txn", "l", "2")
-    assert rig.done("scan", "--txn", "-o", "tsv").splitlines()[1:] == ["k\tnew", "l\t2"]
-    assert rig.done("get", "--txn", "k", "l", "-o", "tsv").splitlines()[1:] == ["k\tnew", "l\t2"]
-    rig.done("delete", "--txn", "--prefix", "k", "--yes")
-    assert (rig.done("count", "--txn"), rig.done("get", "k")) == ("1\n", "raw\n")
-    assert "has no column families" in rig.kv("get", "--txn", "--cf", "lock", "k").err
-    rig.done("put", "--txn", "--ttl", "1h", "k", "v")
-    assert 3_000 < float(rig.done("ttl", "--txn", "k")) <= 3_600
-
-
 def test_a_transaction_in_the_shell(rig: Rig) -> None:
     lines = [
         "begin",
@@ -32,17 +15,17 @@ def test_a_transaction_in_the_shell(rig: Rig) -> None:
         "put b 2",
         "get a",
         "rollback",
-        "get a --txn",
+        "get a",
         "begin",
         "put a 3",
         "commit",
-        "get a --txn",
+        "get a",
     ]
     ran = run("shell", *(word for line in lines for word in ("-e", line)))
     assert (ran.code, ran.out) == (0, "OK\nOK\nOK\n1\nOK\nOK\nOK\nOK\n3\n")
     assert "a has no value" in ran.err
     assert run("shell", "-e", "begin", "-e", "put a 4").code == 0
-    assert rig.done("get", "--txn", "a") == "3\n", "a transaction that is not committed leaves nothing"
+    assert rig.done("get", "a") == "3\n", "a transaction that is not committed leaves nothing"
 
 
 def test_mistakes_in_the_shell(rig: Rig) -> None:
@@ -50,6 +33,12 @@ def test_mistakes_in_the_shell(rig: Rig) -> None:
     ran = run("shell", "-e", "begin --pessimistic", "-e", "begin", "-e", "watch", "-e", "put a 1", "-e", "commit")
     assert "has begun already" in ran.err
     assert "commit it or roll it back" in ran.err
+
+
+def test_raw_data_has_no_transactions(rig: Rig) -> None:
+    assert "raw data has no transactions" in run("shell", "--data", "raw", "-e", "begin").err
+    ran = run("shell", "-e", "begin", "-e", "put k v --data raw", "-e", "commit")
+    assert ("a transaction cannot use raw data" in ran.err, rig.db.count(), rig.raw.count()) == (True, 0, 0)
 
 
 def test_nothing_is_committed_after_a_failed_line(rig: Rig) -> None:
@@ -60,7 +49,7 @@ def test_nothing_is_committed_after_a_failed_line(rig: Rig) -> None:
     assert note == "flaredb: this transaction can only be rolled back now, because a line in it failed"
     assert refusal.startswith("flaredb: line 6: nothing is committed")
     assert absent == "flaredb: none has no value", "an answer is no failure"
-    assert rig.done("scan", "--txn", "-o", "tsv").splitlines()[1:] == ["s\t3"]
+    assert rig.done("scan", "-o", "tsv").splitlines()[1:] == ["s\t3"]
 
 
 def test_the_prompt_tells_whether_the_transaction_can_be_committed(rig: Rig) -> None:

@@ -8,7 +8,6 @@ from flaredb.testing import MemoryDatabase
 from tests.cli.rig import run
 from tests.client.tables.issues import declare, issue
 
-DATABASE = ("--data", "database")
 WRITES = ["put {} 1", "cas {} 1 2", "increment {}", "expire {} 1h", "persist {}", "delete {}"]
 WRITES += ["delete --yes --prefix {}", "delete --yes --start {}", "delete --yes --end {}"]
 
@@ -28,37 +27,16 @@ def test_a_write_to_the_keys_of_a_table(rig, db, line, prefix, part):
     db.put_many({b"\x00": b"", b"z": b""})
     stored, line = dict(db.scan()), line.format("hex:" + next(db.keys(Layout(prefix, "issues").below(part))).hex())
     for words in (["kv", *line.split()], ["shell", "-e", "begin", "-e", line, "-e", "commit"]):
-        assert run(*words, *DATABASE).err.startswith("flaredb: warning: this changes keys of table 'issues'")
+        assert run(*words).err.startswith("flaredb: warning: this changes keys of table 'issues'")
         db.put_many(stored)
-    assert "warning" not in rig.kv(*line.split(), *DATABASE, "--ignore-tables").err
+    assert "warning" not in rig.kv(*line.split(), "--ignore-tables").err
 
 
 def test_keys_that_belong_to_no_table_get_no_warning(rig, db):
     declare(db).put(issue(1))
-    rig.done("put", "b''+('table', 'kitchen', 'row', 1)", "own", *DATABASE)
-    rig.done("delete", "--prefix", "other/", "--yes", *DATABASE)
-    rig.done("delete", "--all", "--yes", *DATABASE)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("line", [*WRITES, "import -"])
-def test_a_write_to_raw_data_by_default_while_the_database_is_used(rig, db, line, monkeypatch):
-    def warns(*options):
-        rig.stdin(b'{"key": "k", "value": "1"}')
-        return "warning: this changes raw data" in rig.kv(*line.format("k").split(), *options).err
-
-    assert not warns()
-    db.put(b"another", b"v")
-    assert warns()
-    assert not any(warns(option) for option in ("--data=raw", "--no-txn", "--cf=default"))
-    monkeypatch.setenv("FLAREDB_DATA", "raw")
-    assert not warns()
-
-
-def test_a_shell_says_that_once(db):
-    db.put(b"k", b"v")
-    lines = ("shell", "-e", "put k 1", "-e", "put k 2")
-    assert (run(*lines).err.count("changes raw data"), run(*lines, "--data", "raw").err) == (1, "")
+    rig.done("put", "b''+('table', 'kitchen', 'row', 1)", "own")
+    rig.done("delete", "--prefix", "other/", "--yes")
+    rig.done("delete", "--all", "--yes")
 
 
 def test_a_shell_that_ends_in_a_transaction(db):
@@ -101,11 +79,11 @@ def test_a_directory_among_the_keys(rig, line, tmp_path, monkeypatch):
 
 def test_deleting_a_view_with_its_tables_gets_no_warning(rig, db):
     declare(db.view(b"acme/")).put(issue(1))
-    assert not rig.kv("delete", "--prefix", "acme/", "--yes", *DATABASE).err
+    assert not rig.kv("delete", "--prefix", "acme/", "--yes").err
     assert not db.count()
 
 
 @pytest.mark.parametrize("shown", ["table 'users' (1)", "a/: table 'users' index 'e' ('b')", "table 'u' definition"])
 def test_a_description_that_the_shell_splits_into_keys(rig, shown):
-    assert "separate keys" in run("shell", "-e", f"delete {shown}", *DATABASE).err
-    rig.done("delete", "table", "chair", "lamp", *DATABASE)
+    assert "separate keys" in run("shell", "-e", f"delete {shown}").err
+    rig.done("delete", "table", "chair", "lamp")

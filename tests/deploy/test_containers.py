@@ -199,7 +199,7 @@ def test_commands_health_checks_and_lost_volumes(containers: Containers, tmp_pat
         assert wait_until(lambda: containers.run(f"{removal} --yes") == 0, HANG_S)
         containers.start(member)
     else:
-        assert containers.run(f"flaredb kv get hello --data database --timeout {HANG_S}") == 3  # PD has a leader
+        assert containers.run(f"flaredb kv get absent --timeout {HANG_S}") == 3  # PD has a leader
         containers.start(member)
         assert wait_until(lambda: removal in (tmp_path / f"{member.address}.log").read_text(encoding="utf-8"), HANG_S)
         assert containers.run(f"{removal} --yes") == 0

@@ -202,14 +202,18 @@ def test_rows_with_a_ttl_are_counted_once(tmp_path: Path) -> None:
 def test_the_largest_value_can_be_written_again(tmp_path: Path) -> None:
     """By a put, an import and a restore, also after smaller rows that would share its log entry."""
     place, file, size_bytes = str(tmp_path / "backups"), str(tmp_path / "rows.jsonl"), 8 << 20
+    raw = ("--data", "raw")
     with Cluster(1) as cluster, cluster.connect() as db:
         db.put(b"a", bytes(1_000_000))
         db.put(b"b", b"x" * 8_300_000)
         assert db.append(b"b", b"y" * (size_bytes - 8_300_000)) == size_bytes
         rows = dict(db.scan())
         flaredb(cluster, "backup", "create", place)
-        flaredb(cluster, "kv", "export", file)
-        ways = (lambda: flaredb(cluster, "backup", "restore", place), lambda: flaredb(cluster, "kv", "import", file))
+        flaredb(cluster, "kv", "export", file, *raw)
+        ways = (
+            lambda: flaredb(cluster, "backup", "restore", place),
+            lambda: flaredb(cluster, "kv", "import", file, *raw),
+        )
         for write in (*ways, lambda: db.put_many(rows), lambda: db.put(b"b", rows[b"b"])):
             db.delete_range(everything=True)
             write()

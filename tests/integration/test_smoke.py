@@ -43,7 +43,7 @@ def test_regions_start_split_and_move_beside_a_writer_and_survive_a_killed_leade
         try:
             await_writes()
             [(first, stores)] = regions()
-            order(f"region split {first} --policy usekey --keys m --data database")
+            order(f"region split {first} --policy usekey --keys m")
             [(left, _), (right, _)] = regions()
 
             assert wait_until(lambda: cluster.leader(b"z", data="database"), HANG_S)

@@ -243,9 +243,9 @@ def test_clear_is_not_limited_by_the_size_of_a_transaction():
 
 
 @only_raw
-def test_an_address_means_raw_data_unless_the_database_is_asked_for(db):
-    backend("a:1").set("raw", 1)
-    backend("a:1", database=True).set("txn", 1)
+def test_an_address_means_the_database_unless_raw_data_is_asked_for(db):
+    backend("a:1", database=False).set("raw", 1)
+    backend("a:1").set("txn", 1)
     assert list(db.keys()) == [b"django-cache/:1:raw"]
     assert list(MemoryDatabase(db.store).keys()) == [b"django-cache/:1:txn"]
 
@@ -270,7 +270,7 @@ def test_which_locations_are_directories(location, url, opened, monkeypatch):
     monkeypatch.setattr("flaredb.integrations.django._opened", {})
     monkeypatch.setattr(flaredb, "open", "open {}".format)
     monkeypatch.setattr(flaredb, "connect", "connect {}".format)
-    assert backend(location)._db == opened
+    assert backend(location, database=False)._db == opened
 
 
 def test_locations_that_cannot_work_are_refused():

@@ -35,6 +35,10 @@ def test_the_newest_and_the_next_are_named(facts: BackupFacts, sentence: str) ->
         (BackupFacts(5 * HOUR_S, is_known=True, database_loss_s=5 * HOUR_S), "the writes of the last 5 h."),
         (
             BackupFacts(5 * HOUR_S, "/b", is_known=True, window_s=HOUR_S, database_loss_s=2),
+            "the writes of the last 2 s.",
+        ),
+        (
+            BackupFacts(5 * HOUR_S, "/b", is_known=True, window_s=HOUR_S, database_loss_s=2, has_raw=True),
             "the last 2 s of the database, and 5 h of raw data.",
         ),
     ],

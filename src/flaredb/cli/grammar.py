@@ -59,7 +59,7 @@ class Session:
     """Paths of the certificates given as options, by parameter of a client's URL: ca, cert and key."""
 
     is_database: bool = False
-    """The location names a database: --db was given, or a directory."""
+    """The location is one of a database alone: --db was given, or a directory. FLAREDB_DATA does not apply to it."""
 
     may_create: bool = False
     """The command writes data, so it makes a database directory that is missing."""
@@ -68,7 +68,7 @@ class Session:
     """The value of --data; "" if it was not given."""
 
     default_data: str = field(default_factory=lambda: os.environ.get(DATA_VARIABLE, ""))
-    """The data to use if neither --data nor the location chooses; "" means raw data."""
+    """The value of FLAREDB_DATA, or in a shell that of its --data; "" means the database."""
 
     @property
     def uses_database(self) -> bool:
@@ -77,15 +77,7 @@ class Session:
             raise ConfigError(f'{DATA_VARIABLE} is "{self.default_data}": set it to {DATABASE} or {RAW}, or unset it')
         if self.data:
             return self.data == DATABASE
-        return self.is_database or self.default_data == DATABASE
-
-    def chosen_data(self, txn: bool | None) -> bool | None:
-        """True if the options choose the database, False if raw data, else None. ``txn``: --txn or --no-txn."""
-        if not self.data:
-            return txn
-        if txn is not None and txn != (self.data == DATABASE):
-            raise click.UsageError(f"--data {self.data} contradicts --{'txn' if txn else 'no-txn'}: leave one out")
-        return self.data == DATABASE
+        return self.is_database or self.default_data != RAW
 
     def stored_key(self, key: bytes) -> bytes:
         """A key as the bounds of regions have it: those of the database are encoded. An open end stays empty."""
@@ -164,7 +156,7 @@ def _set_database(context: click.Context, _option: click.Parameter, value: str |
 
 
 def _note_location_option(context: click.Context, option: str, value: str) -> None:
-    """Warn if --pd and --db are both given: the later one wins, and also decides which data is used."""
+    """Warn if --pd and --db are both given: the later one wins."""
     if (earlier := context.meta.setdefault("flaredb.location", option)) != option and not context.resilient_parsing:
         warn(f"{earlier} is ignored, because {option} {value} follows it: leave one of them out")
 
@@ -207,7 +199,7 @@ data_option = click.option(
     type=click.Choice((DATABASE, RAW)),
     expose_value=False,
     callback=_set_data,
-    help=f"which data to use  [default: the database with --db, else {DATA_VARIABLE}, else raw]",
+    help=f"raw: use the data of TiKV's raw clients; also {DATA_VARIABLE}  [default: database]",
 )
 """For the commands that choose between the database and raw data."""
 

@@ -106,10 +106,7 @@ def cli(context: click.Context) -> None:
       flaredb status --db ./shop                check its health
 
     Programs open the same database with flaredb.open("./shop"). In place of the directory, both take the URL of a
-    cluster, such as flaredb://127.0.0.1:2379.
-
-    Without --db, commands use the cluster that FLAREDB_URL names. Set FLAREDB_DATA=database as well, or they use its
-    raw data, which is separate from the database and meant for TiKV's raw clients.
+    cluster, such as flaredb://127.0.0.1:2379. Without --db, both use the one that FLAREDB_URL names.
     """
     if context.invoked_subcommand is None:
         echo(context.get_help())

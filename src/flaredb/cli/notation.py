@@ -8,7 +8,7 @@ Input may be ``b'a\\x00'``, ``b'a/'+('tuple', 1)``, ``hex:6100`` or ``b64:YQA=``
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -16,10 +16,6 @@ from flaredb.cli.output import chosen
 from flaredb.cli.terminal import echo
 from flaredb.model.keys import format_bounds, format_key, format_range, is_tuple_key, parse_key, parse_key_list
 from flaredb.model.notation import MARKS, is_description, readable_key, readable_range, shown_key
-
-if TYPE_CHECKING:
-    from flaredb.cli.grammar import Session
-    from flaredb.cli.output import Table
 
 _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Control characters except tab and newline."""
@@ -60,14 +56,6 @@ def bound_cells(form: str, start: bytes, end: bytes) -> tuple[str, str]:
 def range_cell(form: str, start: bytes, end: bytes, bound: bool = False) -> str:
     """A range in a form of output."""
     return readable_range(start, end, bound=bound) if chosen(form) == "table" else format_range(start, end)
-
-
-def bounds_note(session: Session, table: Table) -> str:
-    """For a list of regions: how to name its bounds, if commands would take them for keys of the other kind."""
-    bounds = {cell for row in table.rows for cell in row[1:3]} - {"-inf", "+inf"}
-    if chosen(session.form) != "table" or session.uses_database or all(cell.startswith("raw ") for cell in bounds):
-        return ""
-    return 'bounds without "raw" are keys of the database: give them to commands with --data database'
 
 
 class BytesType(click.ParamType):  # type: ignore[type-arg]

@@ -76,8 +76,8 @@ class FlareDBCache(BaseCache):
     """A cache backend. LOCATION: a cluster's address, a directory, or a database or client that is open already.
 
     OPTIONS: ``prefix`` of its keys, by default "django-cache/"; ``serializer``, as Django's Redis backend has it: a
-    class with dumps and loads, its path, or an instance; ``database``: True to use a cluster's database instead of its
-    raw data.
+    class with dumps and loads, its path, or an instance; ``database``: False to use a cluster's raw data instead of
+    its database.
 
     Threads share one client. If the cluster does not answer, calls raise flaredb.errors.ClientError.
     """
@@ -87,7 +87,7 @@ class FlareDBCache(BaseCache):
         super().__init__(params | {name: in_seconds(params[name]) for name in ("TIMEOUT", "timeout") if name in params})
         options = params.get("OPTIONS", {})
         self._address = server if isinstance(server, Db) else _address_of(server)
-        self._is_database = bool(options.get("database"))
+        self._is_database = bool(options.get("database", not isinstance(server, SyncCalls)))
         self._prefix: str = options.get("prefix", PREFIX)
         serializer = options.get("serializer", JsonSerializer)
         if isinstance(serializer, str):

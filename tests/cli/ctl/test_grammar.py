@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flaredb.model.ids import RegionId, StoreId
+from flaredb.model.keys import encode_memcomparable
 from flaredb.model.orders import SplitPolicy
 from flaredb.pd.cluster.schedule_messages import (
     AddLearnerOp,
@@ -56,9 +57,12 @@ ORDERS = [
     ("operator add split-region 2", AddOperator(SplitRegionOp(TWO))),
     ("region split 2", AddOperator(SplitRegionOp(TWO))),
     ("region split 2 --policy=approximate", AddOperator(SplitRegionOp(TWO, SplitPolicy.APPROXIMATE))),
-    ("region split 2 --keys=b,hex:6300", AddOperator(SplitRegionOp(TWO, SplitPolicy.USEKEY, (b"b", b"c\x00")))),
     (
-        "operator add split-region 2 --policy usekey --keys b'a,b'",
+        "region split 2 --keys=b,hex:6300 --data raw",
+        AddOperator(SplitRegionOp(TWO, SplitPolicy.USEKEY, (b"b", b"c\x00"))),
+    ),
+    (
+        "operator add split-region 2 --policy usekey --keys b'a,b' --data raw",
         AddOperator(SplitRegionOp(TWO, SplitPolicy.USEKEY, (b"a,b",))),
     ),
     ("operator remove 2", CancelOperator(TWO)),
@@ -75,8 +79,8 @@ ORDERS = [
     ("config set location-labels nan", SetScheduleConfig((("location-labels", "nan"),))),
     ("why region 2", Why(region_id=TWO)),
     ("why store 1", Why(store_id=StoreId(1))),
-    ("why key b64:AP8=", Why(key=b"\x00\xff")),
-    ("why key a/b?c#d%", Why(key=b"a/b?c#d%")),
+    ("why key b64:AP8=", Why(key=encode_memcomparable(b"\x00\xff"))),
+    ("why key a/b?c#d% --data raw", Why(key=b"a/b?c#d%")),
 ]
 
 

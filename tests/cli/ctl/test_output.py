@@ -43,7 +43,7 @@ async def test_regions_in_a_pipe(ctl: CtlRig) -> None:
         ("region", [left, right]),
         ("region scan", [left, right]),
         ("region keys m", [right]),
-        ("region keys hex:00 b'm'", [left]),
+        ("region keys hex:00 b'm' --data raw", [left]),
         ("region topsize 1", [left]),
         ("region store 2", [right]),
         ("region sibling 2", [right]),

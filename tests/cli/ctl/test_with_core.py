@@ -168,7 +168,7 @@ async def test_a_replica_moves_by_hand(served: Served) -> None:
 async def test_a_region_is_split_by_hand(served: Served) -> None:
     await quiet(served)
     last = max(served.cluster.regions.values(), key=lambda fake: fake.region.start_key).region
-    await served.done(rf"region split {last.id} --keys=9,b'99\x00'")
+    await served.done(rf"region split {last.id} --keys=9,b'99\x00' --data raw")
     async with asyncio.timeout(60):
         while len(rows := (await served.done("region scan")).rows) < 9:
             await asyncio.sleep(0.01)
@@ -177,14 +177,14 @@ async def test_a_region_is_split_by_hand(served: Served) -> None:
         ["b'9'", r"b'99\x00'"],
         [r"b'99\x00'", "+inf"],
     ]
-    ran = await served.run(f"region split {last.id} --keys=0")
+    ran = await served.run(f"region split {last.id} --keys=0 --data raw")
     assert (ran.code, ran.out, ran.err.count("\n")) == (1, "", 1)
 
 
 async def test_a_split_by_hand_is_waited_for(served: Served) -> None:
     await quiet(served)
     last = max(served.cluster.regions.values(), key=lambda fake: fake.region.start_key).region
-    ran = await served.done(f"region split {last.id} --keys=9 --wait")
+    ran = await served.done(f"region split {last.id} --keys=9 --wait --data raw")
     assert ran.out == f"region {last.id}: split-region is done\n"
 
 

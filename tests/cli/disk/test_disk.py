@@ -42,12 +42,17 @@ def test_the_replicas_are_listed(directory: Path) -> None:
     assert "-inf" in run("disk", "regions", str(directory)).out
 
 
-def test_rows_are_read_and_exported(directory: Path, tmp_path: Path) -> None:
+def test_raw_rows_are_read_and_exported(directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert run("disk", "get", str(directory), "a").code == 3
+    monkeypatch.setenv("FLAREDB_DATA", "raw")
     assert run("disk", "get", str(directory), "a").out == "1\n"
     assert run("disk", "get", str(directory), "b").code == 3
     assert run("disk", "scan", str(directory), "--prefix", "x", "-o", "tsv").out == "key\tvalue\nx\t2\n"
     ran = run("disk", "export", str(directory), str(tmp_path / "rows.csv"), "--start", "b")
-    assert (ran.code, (tmp_path / "rows.csv").read_text()) == (0, "key,value\nx,2\n")
+    assert (ran.code, (tmp_path / "rows.csv").read_text()) == (
+        0,
+        "key,value,flaredb_kind,flaredb_expires\nx,2,plain,\n",
+    )
 
 
 def test_a_replica_is_buried_with_its_rows(directory: Path) -> None:

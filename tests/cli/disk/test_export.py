@@ -8,6 +8,7 @@ import math
 import msgspec
 import pytest
 
+from flaredb import Database
 from flaredb.engine.rocks import open_rocks
 from flaredb.model import commands
 from flaredb.model.keys import install_key, log_key, spans_key
@@ -29,6 +30,8 @@ from tests.store.harness import region
 
 REGION = region(1, end=b"t")
 """One of three replicas. The keys from t on are on other stores."""
+
+DATABASE, RAW = ("--data", "database"), ("--data", "raw")
 
 
 @pytest.fixture
@@ -99,25 +102,34 @@ def test_locks_are_judged(stored, value, doubt, export):
 
 def test_undecided_values_go_to_a_second_file(export, tmp_path):
     pairs, said = export([lock(b"k", b"x")], "--undecided", str(tmp_path / "more.csv"))
-    assert (pairs, (tmp_path / "more.csv").read_text()) == ({}, "key,value,flaredb_kind\nk,new,txn\n")
+    assert (pairs, (tmp_path / "more.csv").read_text()) == ({}, "key,value,flaredb_kind,flaredb_expires\nk,new,txn,\n")
     assert "no complete replica of [raw 't', +inf)" in said
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("stored", [[], [lock(b"k", b"x")], log(b"damaged"), log(write((commands.PUT, 0, b"k", b"")))])
 def test_the_result_says_whether_there_are_doubts(stored, export, tmp_path):
-    export([version(b"k"), *stored])
-    words = "disk", "export", str(tmp_path / "store"), str(tmp_path / "k.csv"), "--prefix", "k", "--force"
+    export([version(b"k"), *stored], *DATABASE)
+    words = "disk", "export", str(tmp_path / "store"), str(tmp_path / "k.csv"), "--prefix", "k", "--force", *DATABASE
     strict, usual = run(*words, "--strict", "-o", "json"), run(*words)
     assert strict.code == json.loads(strict.out)["doubts"] == len(stored)
     assert (usual.code, "may be incomplete" in usual.out) == (0, bool(stored))
 
 
-def test_what_is_left_out_is_named(export):
-    assert "use --cf lock" in export([version(b"k"), ("default", b"a", b"1"), ("lock", b"l", b"1")])[1]
-    pairs, said = export([], "--cf", "default")
-    assert (pairs, "not exported: database keys" in said) == ({"a": "1"}, True)
-    assert export([], "--txn")[0] == {"k": "old"}
+def test_a_directory_with_both_kinds_is_exported_only_by_choice(export, tmp_path, monkeypatch):
+    assert export([version(b"k"), ("default", b"a", b"1"), ("lock", b"l", b"1")], *DATABASE)[0] == {"k": "old"}
+    pairs, said = export([], *RAW)
+    assert (pairs, "use --cf lock" in said) == ({"a": "1"}, True)
+    for variable in ("", "raw"):
+        monkeypatch.setenv("FLAREDB_DATA", variable)
+        ran = run("disk", "export", str(tmp_path / "store"), "-")
+        assert (ran.code, ran.out, "again with --data raw" in ran.err) == (2, "", True)
+
+
+def test_get_and_scan_read_the_database(export, tmp_path):
+    export([version(b"k"), version(b"l"), lock(b"k", b"p"), COMMITTED, ("default", b"k", b"raw")], *DATABASE)
+    assert run("disk", "get", str(tmp_path / "store"), "k").out == "new\n"
+    assert run("disk", "scan", str(tmp_path / "store"), "--limit", "2").out == "key\tvalue\nk\tnew\nl\told\n"
 
 
 def test_the_end_of_the_log_is_applied_in_memory_and_named(export):
@@ -129,11 +141,11 @@ def test_the_end_of_the_log_is_applied_in_memory_and_named(export):
         write((commands.PUT, commands.TXN_LATEST, *COMMITTED[1:])),
         b"damaged",
     )
-    pairs, said = export([("default", b"a", b"1"), ("default", b"b", b"1"), lock(b"k", b"p"), *tail])
-    assert pairs == {"a": "2", "d": "1", "k": "new", "p": "old"}
+    pairs, said = export([("default", b"a", b"1"), ("default", b"b", b"1"), lock(b"k", b"p"), *tail], *RAW)
+    assert (pairs, export([], *DATABASE)[0]) == ({"a": "2", "d": "1"}, {"k": "new", "p": "old"})
     assert "the deletion of a range, a, c, d, p" in said
     assert "left out from entry 11 on" in said
-    assert export([], "--certain-only")[0] == {"a": "1", "b": "1"}
+    assert export([], "--certain-only", *RAW)[0] == {"a": "1", "b": "1"}
 
 
 def spans(*found):
@@ -182,16 +194,16 @@ def test_all_that_a_killed_store_acknowledged_is_imported_again(rig, tmp_path):
     with Cluster(stores=1, split_keys=["m"], directory=tmp_path / "cluster") as cluster:
         with cluster.connect(timeout=HANG_S) as db:
             db.put(b"a", b"plain")
-            db.run_transaction(lambda txn: txn.put_many(orders))
+            Database(db).put_many(orders)
             db.put(b"s", b"session", ttl=9_000)
         cluster.kill(cluster.stores[0])
         (current,) = (tmp_path / "cluster").glob("store*/CURRENT")
-        ran = run("disk", "export", str(current.parent), str(tmp_path / "rows.csv"))
-    assert (ran.out, ran.err) == ("exported 4 pairs\n", "")
-    rig.done("import", str(tmp_path / "rows.csv"))
-    with rig.db.snapshot() as snapshot:
-        assert dict(snapshot.scan()) == orders
-    assert (rig.db[b"a"], rig.db.ttl(b"a"), 8_000 < rig.db.ttl(b"s") <= 9_001) == (b"plain", math.inf, True)
+        for options in (DATABASE, RAW):
+            ran = run("disk", "export", str(current.parent), str(tmp_path / "rows.csv"), "--force", *options)
+            assert (ran.out, ran.err) == ("exported 2 pairs\n", "")
+            rig.done("import", str(tmp_path / "rows.csv"), *options)
+    assert dict(rig.db.scan()) == orders
+    assert (rig.raw[b"a"], rig.raw.ttl(b"a"), 8_000 < rig.raw.ttl(b"s") <= 9_001) == (b"plain", math.inf, True)
 
 
 def test_transactional_values_keep_their_times(export, tmp_path):

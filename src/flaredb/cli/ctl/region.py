@@ -6,7 +6,7 @@ import click
 
 from flaredb.cli.ctl.operator import split_region
 from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
-from flaredb.cli.notation import KEY, bound_cells, bounds_note
+from flaredb.cli.notation import KEY, bound_cells
 from flaredb.cli.output import Column, Facts, Table
 from flaredb.status.pd_answers import (
     Region,
@@ -167,7 +167,7 @@ def _show_list(session: Session, regions: list[Region]) -> None:
                 _state(item),
             ]
         )
-    table.note = bounds_note(session, table) if regions else "no such region"
+    table.note = "" if regions else "no such region"
     session.show(encode_regions(regions), table)
 
 

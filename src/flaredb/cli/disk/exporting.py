@@ -10,17 +10,16 @@ import click
 
 from flaredb.cli.disk.contents import Contents
 from flaredb.cli.disk.directory import directory_argument, read_store
-from flaredb.cli.disk.rows import key_range
+from flaredb.cli.disk.rows import family_of, family_option, key_range
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE
-from flaredb.cli.grammar import PrintingCommand, Session, pass_session
+from flaredb.cli.grammar import PrintingCommand, Session, data_option, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
+from flaredb.cli.kv.csv_layout import PLAIN, TXN
 from flaredb.cli.kv.exporting import open_target
 from flaredb.cli.kv.formats import FORMATS, PairWriter, format_of
-from flaredb.cli.kv.kinds import PLAIN, TXN, check_no_family
 from flaredb.cli.terminal import echo
-from flaredb.engine.base import CF_DEFAULT, CF_EXPIRY
 from flaredb.engine.rocks_salvage import SalvageReader
-from flaredb.model.commands import CLIENT_CFS, DATA_CFS
+from flaredb.model.commands import CLIENT_CFS
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.notation import readable_key, readable_range
 from flaredb.model.region import ranges_overlap
@@ -39,8 +38,8 @@ NAMED_MAX = 10
 @range_options
 @click.option("--format", "form", type=click.Choice(FORMATS), help="file format  [default: by the file's extension]")
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
-@click.option("--cf", type=click.Choice(DATA_CFS), help="only the keys and values of this column family")
-@click.option("--txn", "is_txn", is_flag=True, help="only the database")
+@data_option
+@family_option
 @click.option("--certain-only", is_flag=True, help="leave out the last writes, which may not be committed")
 @click.option("--undecided", metavar="FILE", help="write the values of undecided transactions to this second file")
 @click.option("--strict", is_flag=True, help="exit with status 1 if there are doubts; FILE is still written")
@@ -53,44 +52,37 @@ def export(
     form: str | None,
     force: bool,
     cf: str | None,
-    is_txn: bool,
     certain_only: bool,
     undecided: str | None,
     strict: bool,
 ) -> int:
     """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
 
-    The file has the database's committed keys and the raw data, with their expiry times. Standard error names what this
-    directory lacks or cannot decide. If files are damaged, FILE has what is readable, and the exit status is 65.
+    The file has the committed keys, with their expiry times. Standard error names what this directory lacks or cannot
+    decide. If files are damaged, FILE has what is readable, and the exit status is 65.
     """
-    if is_txn:
-        check_no_family(cf)
+    family = family_of(session, cf)
+    if undecided and family:
+        raise click.UsageError("raw data has no transactions: leave --undecided out")
     if undecided and Path(undecided).resolve() == Path(name).resolve():
         raise click.UsageError("--undecided needs a file of its own")
     with read_store(directory) as reader, contextlib.ExitStack() as files:
 
-        def writer_of(file: str, has_kinds: bool, has_expiry: bool) -> PairWriter:
+        def writer_of(file: str) -> PairWriter:
             chosen = "jsonl" if file == "-" and form is None else format_of(file, form)
-            return PairWriter(files.enter_context(open_target(file, force)), chosen, False, has_kinds, has_expiry)
+            return PairWriter(files.enter_context(open_target(file, force)), chosen, PLAIN if family else TXN)
 
         data = _Data(reader, bounds, certain_only)
-        has_txn = any(found.value is not None or found.doubt for found in data.transactional())
-        family = None if is_txn else cf or CF_DEFAULT
-        has_expiry = family == CF_DEFAULT and data.has_rows(CF_EXPIRY)
-        txn_expires = has_txn and any(found.expires_ms or found.undecided_expires_ms for found in data.transactional())
-        writer = writer_of(name, has_txn and not cf, (has_expiry or txn_expires) and not cf)
-        second = writer_of(undecided, True, txn_expires) if undecided else None
-        pairs = data.write_plain(writer, family, has_expiry and not cf) if family else 0
-        if not cf:
-            pairs += data.write_transactional(writer, second)
-        elif cf == CF_DEFAULT:
-            for what, is_there in (("database keys", has_txn), ("expiry times", has_expiry)):
-                if is_there:
-                    _tell(f"not exported: {what}; leave --cf out")
+        if not session.data and data.has_other_kind(family):
+            other = "keys of the database" if family else "raw data"
+            raise click.UsageError(f"{directory} has {other}: export with --data database, and again with --data raw")
+        if family is None:
+            pairs = data.write_transactional(writer_of(name), writer_of(undecided) if undecided else None)
+        else:
+            pairs = data.write_plain(writer_of(name), family)
         for other in CLIENT_CFS:
-            if not cf and other != family and data.has_rows(other):
-                advice = "leave --txn out" if other == CF_DEFAULT else f"use --cf {other}"
-                _tell(f"not exported: raw keys in the column family {other}; {advice}")
+            if family and not cf and other != family and data.has_rows(other):
+                _tell(f"not exported: raw keys in the column family {other}; use --cf {other}")
         data.tell_unreadable()
     if "-" not in (name, undecided):
         caveat = f"; may be incomplete: see {count(data.doubts, 'doubt')} on standard error" if data.doubts else ""
@@ -134,15 +126,21 @@ class _Data:
         """Whether a plain column family has a row in the range."""
         return any(self._contents.rows.scan(cf, self._start, self._end, limit=1, keys_only=True))
 
+    def has_other_kind(self, family: str | None) -> bool:
+        """Whether the range has raw data; or, given a ``family`` of that, whether it has keys of the database."""
+        if family is None:
+            return any(map(self.has_rows, CLIENT_CFS))
+        return any(found.value is not None or found.doubt for found in self.transactional())
+
     def transactional(self) -> Iterator[Found]:
         """The transactional keys of the range."""
         return self._contents.transactional(self._start, self._end)
 
-    def write_plain(self, writer: PairWriter, cf: str, has_expiry: bool) -> int:
+    def write_plain(self, writer: PairWriter, cf: str) -> int:
         """Returns the number of pairs. Expired ones are among them, with their times: the import judges those."""
         pairs = 0
         for key, value, expires_ms in self._contents.raw(cf, self._start, self._end):
-            writer.write(key, value, PLAIN, expires_ms if has_expiry else None)
+            writer.write(key, value, expires_ms)
             pairs += 1
         return pairs
 
@@ -151,14 +149,14 @@ class _Data:
         pairs = doubts = 0
         for found in self.transactional():
             if found.value is not None:
-                writer.write(found.key, found.value, TXN, found.expires_ms)
+                writer.write(found.key, found.value, found.expires_ms)
                 pairs += 1
             if found.doubt:
                 doubts += 1
                 if doubts <= NAMED_MAX or second is not None:
                     _tell(f"cannot decide {readable_key(found.key)}: {found.doubt}")
             if second is not None and found.undecided is not None:
-                second.write(found.key, found.undecided, TXN, found.undecided_expires_ms)
+                second.write(found.key, found.undecided, found.undecided_expires_ms)
         self.doubts += doubts
         if doubts:
             advice = "" if second else "; --undecided FILE names all, and saves the new values"

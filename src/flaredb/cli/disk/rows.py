@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 
 import click
 
-from flaredb.cli.disk.directory import directory_argument, open_store
+from flaredb.cli.disk.contents import Contents
+from flaredb.cli.disk.directory import DiskError, directory_argument, open_store, read_store
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
-from flaredb.cli.grammar import PrintingCommand, Session, pass_session
-from flaredb.cli.kv.calls import Bounds, range_options
+from flaredb.cli.grammar import PrintingCommand, Session, data_option, pass_session
+from flaredb.cli.kv.calls import NO_FAMILIES, Bounds, range_options
 from flaredb.cli.notation import KEY, json_row, key_cell
 from flaredb.cli.output import Column
 from flaredb.cli.output_rows import Rows
@@ -17,21 +21,23 @@ from flaredb.cli.terminal import echo
 from flaredb.client.core.limits import prefix_end
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.commands import DATA_CFS
+from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.notation import readable_key, shown
 
 _PAIR = [Column("key"), Column("value")]
-_FAMILY = click.option("--cf", type=click.Choice(DATA_CFS), default=CF_DEFAULT, help="column family, if not default")
+family_option = click.option("--cf", type=click.Choice(DATA_CFS), help="column family of raw data  [default: default]")
 
 
 @click.command("get", cls=PrintingCommand)
 @directory_argument
 @click.argument("key", type=KEY)
-@_FAMILY
+@data_option
+@family_option
 @pass_session
-def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
-    """Print the value of a raw key in DIR. Exit status 3 if there is none. For the database, use export."""
-    with open_store(directory) as engine:
-        value = engine.get(cf, key)
+def get(session: Session, directory: Path, key: bytes, cf: str | None) -> int:
+    """Print the value of a key in DIR. Exit status 3 if there is none."""
+    with _pairs(directory, family_of(session, cf), key, key + b"\0") as pairs:
+        value = dict(pairs).get(key)
     if value is None:
         echo(f"flaredb: {readable_key(key)} has no value here", err=True)
         return EXIT_NO
@@ -43,13 +49,37 @@ def get(session: Session, directory: Path, key: bytes, cf: str) -> int:
 @directory_argument
 @range_options
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="at most N rows")
-@_FAMILY
+@data_option
+@family_option
 @pass_session
-def scan(session: Session, directory: Path, bounds: Bounds, limit: int | None, cf: str) -> None:
-    """Print the raw keys and values of a range in DIR, in key order. For the database, use export."""
-    with open_store(directory) as engine, Rows(session.form, _PAIR) as rows:
-        for key, value in engine.scan(cf, *key_range(bounds), limit=limit):
+def scan(session: Session, directory: Path, bounds: Bounds, limit: int | None, cf: str | None) -> None:
+    """Print the keys and values of a range in DIR, in key order."""
+    with _pairs(directory, family_of(session, cf), *key_range(bounds)) as pairs, Rows(session.form, _PAIR) as rows:
+        for key, value in islice(pairs, limit):
             rows.add([key_cell(rows.form, key), shown(value)], json_row(key, value))
+
+
+def family_of(session: Session, cf: str | None) -> str | None:
+    """The column family of raw data that the options name; None for the database. Errors: UsageError."""
+    if not session.uses_database:
+        return cf or CF_DEFAULT
+    if cf is not None:
+        raise click.UsageError(NO_FAMILIES)
+    return None
+
+
+@contextlib.contextmanager
+def _pairs(directory: Path, cf: str | None, start: bytes, end: bytes | None) -> Iterator[Iterator[tuple[bytes, bytes]]]:
+    """The rows of a column family, or else the database's committed pairs. Errors: DiskError, also for damage."""
+    if cf is not None:
+        with open_store(directory) as engine:
+            yield iter(engine.scan(cf, start, end))
+        return
+    with read_store(directory) as reader:
+        found = Contents(reader).transactional(start, end)
+        yield ((each.key, each.value) for each in found if each.value is not None)
+        if reader.gaps or reader.damage:
+            raise DiskError("damaged files may hide keys or values: disk export names them", EXIT_STATE_CORRUPT)
 
 
 def key_range(bounds: Bounds) -> tuple[bytes, bytes | None]:

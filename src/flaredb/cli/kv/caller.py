@@ -20,8 +20,5 @@ class Caller(Protocol):
     txn: Any
     """The transaction that has begun in a shell; None if none has."""
 
-    has_written_raw: bool
-    """Whether an earlier command has written raw data by default."""
-
     def run(self, work: Work, is_bulk: bool) -> Any:
         """Run ``work`` and return its result. ``is_bulk`` is true for many calls, which justify loading uvloop."""

@@ -10,7 +10,16 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from flaredb.cli.flags import SECONDS
-from flaredb.cli.grammar import DEFAULT_PD, ENVIRONMENT, CommonCommand, Session, data_option, is_directory, pass_session
+from flaredb.cli.grammar import (
+    DEFAULT_PD,
+    ENVIRONMENT,
+    RAW,
+    CommonCommand,
+    Session,
+    data_option,
+    is_directory,
+    pass_session,
+)
 from flaredb.cli.guard import naming_timeout_option
 from flaredb.cli.kv.caller import Caller, Work
 from flaredb.cli.startup import closed_streams, loading
@@ -22,7 +31,6 @@ if TYPE_CHECKING:
 
 FAMILIES = ("default", "lock", "write")
 NO_FAMILIES = "the database has no column families: leave --cf out, or use --data raw"
-TXN_HELP = "the same as --data database / --data raw"
 _FAMILY_HELP = "column family of raw data  [default: default]"
 
 
@@ -37,11 +45,8 @@ class Call:
     client: AsyncCalls | Any = None
     """The client behind ``db``, for raw data."""
 
-    is_txn: bool = False
-    """Whether ``db`` uses the database."""
-
-    is_data_named: bool = False
-    """Whether the command's options have chosen between the database and raw data."""
+    uses_database: bool = True
+    """False if ``db`` is the client of raw data."""
 
     @property
     def options(self) -> dict[str, Any]:
@@ -60,11 +65,6 @@ class Call:
 
         return Database(self.client)
 
-    async def commit(self, work: Callable[[Any], Any]) -> None:
-        """Run ``work`` in a new transaction, and again after a conflict."""
-        deadline: dict[str, Any] = {"timeout": self.timeout_s} if self.timeout_s else {}
-        await self.client.run_transaction(work, **deadline)
-
 
 Bounds = dict[str, Any]
 """The options --prefix, --start and --end, as keyword arguments for client calls; None if not given."""
@@ -82,7 +82,6 @@ class OneCall:
     """Caller that opens a client for one command and closes it afterwards."""
 
     txn = None
-    has_written_raw = False
 
     def __init__(self, addresses: str) -> None:
         self.addresses = addresses
@@ -138,7 +137,6 @@ def data_command(
     *,
     is_bulk: bool = False,
     help: str = "",
-    has_txn: bool = False,
     has_raw: bool = True,
     creates: bool | tuple[str, ...] = False,
     command_class: type[click.Command] = CommonCommand,
@@ -146,47 +144,37 @@ def data_command(
     """Decorator that makes a command of an async function.
 
     The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
-    invalid arguments, are shown as usage errors. ``has_txn``: its ``db`` is the database if the options choose
-    that. ``has_raw``: it has --data and --cf. ``creates``: it makes a database directory that is missing, always or if
-    a parameter of these names is given. With a parameter ``dry_run`` that is true, it opens no directory, and its
-    ``db`` may be None.
+    invalid arguments, are shown as usage errors. ``has_raw``: it has --data and --cf, and its ``db`` is the client of
+    raw data if that is named. ``creates``: it makes a database directory that is missing, always or if a parameter of
+    these names is given. With a parameter ``dry_run`` that is true, it opens no directory, and its ``client`` may be
+    None.
     """
 
     def decorate(work: DataCommand) -> click.Command:
         @pass_session
         @functools.wraps(work)
         @naming_timeout_option()
-        def run(
-            session: Session,
-            /,
-            timeout_s: float | None,
-            cf: str | None = None,
-            txn: bool | None = None,
-            **parameters: Any,
-        ) -> int | None:
-            uses_database, txn = session.uses_database, session.chosen_data(txn)
+        def run(session: Session, /, timeout_s: float | None, cf: str | None = None, **parameters: Any) -> int | None:
             caller: Caller = session.caller or OneCall(session.location)
             if caller.addresses != session.location:
                 raise click.UsageError(f"this shell stays with its cluster at {caller.addresses}: leave --pd out")
+            if caller.txn is not None and session.data == RAW:
+                raise click.UsageError("a transaction cannot use raw data: commit it or roll it back")
+            uses_database = not has_raw or caller.txn is not None or session.uses_database
+            if uses_database and cf is not None:
+                raise click.UsageError(NO_FAMILIES)
             is_dry = bool(parameters.get("dry_run")) and session.caller is None and is_directory(session.location)
             may_create = any(map(parameters.get, creates)) if isinstance(creates, tuple) else creates
             if may_create and not is_dry and is_directory(session.location):
                 from flaredb.cli.directories import served
 
                 served(session.location, create=True)
-            if txn is False and caller.txn is not None:
-                raise click.UsageError("a transaction cannot use raw data: commit it or roll it back")
 
-            async def working(db: Any) -> int | None:
-                if caller.txn is not None:
-                    return await work(Call(caller.txn, session, cf, timeout_s, db, True), **parameters)
-                if not (has_txn and (uses_database if txn is None else txn)):
-                    return await work(Call(db, session, cf, timeout_s, db, False, txn is not None), **parameters)
-                if cf not in (None, "default"):
-                    raise click.UsageError(NO_FAMILIES)
-                from flaredb.client.database.aio_database import Database
-
-                return await work(Call(Database(db), session, cf, timeout_s, db, True), **parameters)
+            async def working(client: Any) -> int | None:
+                call = Call(client, session, cf, timeout_s, client, uses_database)
+                if uses_database:
+                    call.db = call.database if caller.txn is None else caller.txn
+                return await work(call, **parameters)
 
             try:
                 status: int | None = _runner(is_bulk)(working(None)) if is_dry else caller.run(working, is_bulk)
@@ -205,8 +193,6 @@ def data_command(
         run = click.option("--timeout", "timeout_s", type=SECONDS, help="deadline of each call  [default: 5s]")(run)
         if has_raw:
             run = data_option(run)
-        if has_txn:
-            run = click.option("--txn/--no-txn", default=None, help=TXN_HELP)(run)
         return click.command(name, cls=command_class, help=help or work.__doc__)(run)
 
     return decorate
@@ -268,6 +254,12 @@ def check_strict_range(bounds: Bounds, everything: str) -> None:
     """
     if b"" in bounds.values():
         raise click.UsageError(f"an empty --prefix, --start or --end does not name a range; {everything}")
+
+
+def check_database_only(call: Call) -> None:
+    """Errors: UsageError if the options ask for raw data, for a command that only the database has."""
+    if call.session.data == RAW or call.cf is not None:
+        raise click.UsageError("this command works only on the database: leave --data raw and --cf out")
 
 
 def check_may_read_stdin(session: Session) -> None:

@@ -42,8 +42,7 @@ def kv() -> None:
       flaredb kv put stock/tea 5 --db ./shop
       flaredb kv get stock/tea --db flaredb://127.0.0.1:2379
 
-    Set FLAREDB_DATA=database to use the database without --db, in the cluster that --pd or FLAREDB_URL names. Otherwise
-    these commands use the cluster's raw data, which is separate and belongs to TiKV's raw clients and flaredb.connect.
+    Without --db, they use the database that FLAREDB_URL names.
 
     Write keys and values as text, or bytes as hex:6100, b64:YQA= or "b'a\\x00'" (with both kinds of quotes). A tuple
     key is written as "b'issues/'+('web', 10)". The exit status is 3 if a key has no value.

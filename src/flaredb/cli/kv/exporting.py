@@ -18,8 +18,8 @@ import click
 from flaredb.cli.cells import Guard
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
+from flaredb.cli.kv.csv_layout import PLAIN, TXN
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
-from flaredb.cli.kv.kinds import PLAIN, TXN, kind_options, report_left_out, scanning
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
 
@@ -40,9 +40,7 @@ _Timed = tuple[bytes, bytes, int | None]
 @click.option("--hex", "is_hex", is_flag=True, help="write key_hex and value_hex instead of key and value")
 @click.option("--objects", "are_objects", is_flag=True, help="values are JSON objects: write their fields as columns")
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
-@click.option("--expiry", "has_expiry", is_flag=True, help="include expiry times; slower for raw data")
 @click.option("--keep-formulas", is_flag=True, help="csv for a program, not a spreadsheet: do not escape =, +, - and @")
-@kind_options
 async def export(
     call: Call,
     name: str,
@@ -52,59 +50,38 @@ async def export(
     is_hex: bool,
     are_objects: bool,
     force: bool,
-    has_expiry: bool,
-    kinds: tuple[str, ...],
     keep_formulas: bool,
 ) -> None:
     """Write the keys and values of a range to a csv or jsonl file, in key order; "-" is standard output.
 
-    `kv import` reads the file back, byte for byte. FILE appears only when it is complete.
+    `kv import` reads the file back, byte for byte, with the times at which keys expire. FILE appears only when it is
+    complete.
 
-    The database is exported from one snapshot, with the times at which keys expire. Raw data is read page by page, so
-    it may change during the export. For raw data, and with --txn, expiry times need --expiry.
+    The database is exported from one snapshot. Raw data is read page by page, so it may change during the export.
     """
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
-    if are_objects and (has_expiry or len(kinds) > 1):
-        raise click.UsageError("--objects has no columns for --expiry or --all-kinds: leave one of them out")
-    is_of_database = call.session.is_database or (call.session.uses_database and TXN in kinds)
-    has_expiry = has_expiry or (is_of_database and not are_objects)
-    times_lost = 0
-    may_expire = PLAIN in kinds and call.cf in (None, "default")
-    count = 0
+    count = times_lost = 0
     guard = Guard(keep_formulas)
     with Progress("exported", "pair") as progress, open_target(name, force) as target:
-        has_kinds = TXN in kinds or (has_expiry and is_hex)  # or the empty pair would be an empty row
-        writer = (
-            ObjectWriter(target, chosen, guard)
-            if are_objects
-            else PairWriter(target, chosen, is_hex, has_kinds, has_expiry, guard)
-        )
-        for kind in kinds:
-            if count == limit:
-                break
-            wanted = limit and limit - count
-            async with _timed(call, kind, bounds, wanted, has_expiry and may_expire) as pairs:
-                async for key, value, *expiry in pairs:
-                    if expiry and not has_expiry:
-                        times_lost += expiry.pop() is not None
-                    if isinstance(writer, ObjectWriter):
-                        writer.write(key, value)
-                    else:
-                        writer.write(key, value, kind, *expiry)
-                    count += 1
-                    if not count % TELL_EVERY:
-                        progress.tell(count)
+        kind = TXN if call.uses_database else PLAIN
+        writer = ObjectWriter(target, chosen, guard) if are_objects else PairWriter(target, chosen, kind, is_hex, guard)
+        async with _timed(call, bounds, limit) as pairs:
+            async for key, value, expires_ms in pairs:
+                if isinstance(writer, ObjectWriter):
+                    writer.write(key, value)
+                    times_lost += expires_ms is not None
+                else:
+                    writer.write(key, value, expires_ms)
+                count += 1
+                if not count % TELL_EVERY:
+                    progress.tell(count)
     summary = progress.summary(count)
-    if may_expire and not has_expiry:
-        summary += ", without the times at which values expire"
     if name == "-":
         echo(f"flaredb: {summary}", err=True)
     else:
         call.session.show({"pairs": count, "seconds": round(progress.took_s, 3)}, summary)
-        if may_expire and not has_expiry and call.session.form in ("json", "jsonl"):
-            echo("flaredb: not exported: the times at which values expire; use --expiry", err=True)
     if times_lost:
-        how = "an export without --objects has them" if are_objects else "use --expiry"
+        how = "an export without --objects has them"
         echo(f"flaredb: not exported: the times at which {times_lost:,} of the values expire; {how}", err=True)
     if guard.formulas and (are_objects or name == "-"):  # a file of pairs is for import, which reads literals
         echo(f"flaredb: {guard.summary()}", err=True)
@@ -112,22 +89,19 @@ async def export(
         lost = "types, order or spacing" if chosen == "csv" else "spacing or escapes"
         text = f"an import would change the {lost} in {writer.inexact:,} of the objects"
         echo(f"flaredb: {text}; an export without --objects is exact", err=True)
-    for kind in {PLAIN, TXN}.difference(kinds):
-        await report_left_out(call, kind, "exported", bounds)
 
 
 @contextlib.asynccontextmanager
-async def _timed(
-    call: Call, kind: str, bounds: Bounds, limit: int | None, asks: bool
-) -> AsyncIterator[AsyncIterator[_Pair] | AsyncIterator[_Timed]]:
-    """The pairs of one kind. Transactional ones come with their expiry for free, plain ones if it ``asks`` for them."""
-    if kind == TXN and not call.is_in_transaction:
+async def _timed(call: Call, bounds: Bounds, limit: int | None) -> AsyncIterator[AsyncIterator[_Timed]]:
+    """The pairs of a range with their expiry, which only a snapshot's scan returns by itself."""
+    if call.uses_database and not call.is_in_transaction:
         async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
             rows = snapshot.scan_with_expiry(**bounds, limit=limit)
             yield ((key, value, None if at_s is None else round(at_s * 1000)) async for key, value, at_s in rows)
         return
-    async with scanning(call, kind, bounds, limit=limit) as pairs:
-        yield _with_expiry(call, pairs) if asks or kind == TXN else pairs
+    pairs = call.db.scan(**bounds, limit=limit, **call.options)
+    may_expire = call.cf in (None, "default")
+    yield _with_expiry(call, pairs) if may_expire else ((key, value, None) async for key, value in pairs)
 
 
 async def _with_expiry(call: Call, pairs: AsyncIterator[_Pair]) -> AsyncIterator[_Timed]:

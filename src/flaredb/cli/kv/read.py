@@ -7,24 +7,15 @@ import sys
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
-from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
-from flaredb.cli.kv.kinds import (
-    TXN,
-    check_database_only,
-    kind_options,
-    report_empty,
-    report_left_out,
-    report_missing,
-    scanning,
-    warn_of_directories,
-)
+from flaredb.cli.kv.calls import Bounds, Call, check_database_only, data_command, range_options
+from flaredb.cli.kv.write_warnings import warn_of_directories
 from flaredb.cli.notation import KEY, json_key, json_row, key_cell
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
-from flaredb.model.notation import shown
+from flaredb.model.notation import readable_key, shown
 
 
-@data_command("get", has_txn=True)
+@data_command("get")
 @click.argument("keys", metavar="KEY...", type=KEY, nargs=-1, required=True)
 @click.option("--raw", is_flag=True, help="print only the bytes of the value, without a line end")
 async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
@@ -40,7 +31,7 @@ async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
     call.session.met(key)
     value = await call.db.get(key, **call.options)
     if value is None:
-        return await _missing(call, [key])
+        return _missing(call, [key])
     if raw and sys.stdout.isatty():
         echo(value.decode(errors="backslashreplace"), nl=False)
     elif raw:
@@ -64,16 +55,22 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
                 missing.append(key)
             else:
                 rows.add([key_cell(rows.form, key), shown(value)], json_row(key, value))
-    return await _missing(call, missing)
+    return _missing(call, missing)
 
 
-async def _missing(call: Call, keys: list[bytes]) -> int:
+def _missing(call: Call, keys: list[bytes]) -> int:
     warn_of_directories(call, keys)
-    await report_missing(call, keys)
+    return report_missing(keys)
+
+
+def report_missing(keys: list[bytes]) -> int:
+    """Say on standard error that these keys have no value. Returns the exit status."""
+    for key in keys:
+        echo(f"flaredb: {readable_key(key)} has no value", err=True)
     return EXIT_NO if keys else EXIT_DONE
 
 
-@data_command("scan", has_txn=True)
+@data_command("scan")
 @range_options
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="print at most N keys")
 @click.option("--reverse", is_flag=True, help="in descending order")
@@ -85,7 +82,6 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
     """
     from flaredb.cli.output_rows import Rows
 
-    key = None
     with Rows(call.session.form, _PAIR[:1] if keys_only else _PAIR) as rows:
         if keys_only:
             keys = call.db.scan(**bounds, reverse=reverse, limit=limit, keys_only=True, **call.options)
@@ -97,43 +93,36 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
             async for key, value in pairs:
                 call.session.met(key)
                 rows.add([key_cell(rows.form, key), shown(value)], json_row(key, value))
-    if key is None:
-        await report_empty(call, call.is_txn, bounds)
 
 
 @data_command("count")
 @range_options
-@kind_options
-async def count(call: Call, bounds: Bounds, kinds: tuple[str, ...]) -> None:
+async def count(call: Call, bounds: Bounds) -> None:
     """Count the keys of a range; without options, of everything.
 
     The stores count the keys of the database. Raw keys are fetched to be counted, which takes longer.
     """
+    found = await (_count_transactional if call.uses_database else _count_raw)(call, bounds)
+    call.session.show({"count": found}, str(found))
+
+
+async def _count_raw(call: Call, bounds: Bounds) -> int:
     from flaredb.cli.kv.progress import Progress
 
     found = 0
     with Progress("counted", "key") as progress:
-        for kind in kinds:
-            if kind == TXN:
-                found += await _count_transactional(call, bounds)
-                continue
-            async with scanning(call, kind, bounds, keys_only=True) as keys:
-                async for _ in keys:
-                    found += 1
-                    if not found % _TELL_EVERY:
-                        progress.tell(found)
-    call.session.show({"count": found}, str(found))
-    if TXN not in kinds:
-        await report_left_out(call, TXN, "counted", bounds)
-    elif not found and len(kinds) == 1:
-        await report_empty(call, True, bounds)
+        async for _ in call.db.scan(**bounds, keys_only=True, **call.options):
+            found += 1
+            if not found % _TELL_EVERY:
+                progress.tell(found)
+    return found
 
 
 async def _count_transactional(call: Call, bounds: Bounds) -> int:
     """The timeout of a snapshot limits only the time without progress."""
     if call.is_in_transaction:
         return int(await call.db.count(**bounds, timeout=call.timeout_s))
-    async with call.client.snapshot(timeout=call.timeout_s) as snapshot:
+    async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
         return int(await snapshot.count(**bounds))
 
 
@@ -149,8 +138,6 @@ async def size(call: Call, bounds: Bounds) -> None:
     call.session.show(
         {"keys": found.rows, "bytes": found.size_bytes}, f"about {found.rows:,} keys and {found.size_bytes:,} bytes"
     )
-    if not found.rows:
-        await report_empty(call, True, bounds)
 
 
 _PAIR = [Column("key"), Column("value")]

@@ -7,18 +7,18 @@ import re
 
 import click
 
-from flaredb.cli.exits import EXIT_DONE, EXIT_NO
+from flaredb.cli.exits import EXIT_DONE
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import CommonCommand
 from flaredb.cli.kv.calls import Call, data_command
-from flaredb.cli.kv.kinds import report_missing, warn_of_directories
-from flaredb.cli.kv.write_warnings import before_write, tables_option
+from flaredb.cli.kv.read import report_missing
+from flaredb.cli.kv.write_warnings import before_write, tables_option, warn_of_directories
 from flaredb.cli.notation import KEY, json_key
 
 _NEGATIVE = re.compile(r"-\d+")
 
 
-@data_command("ttl", has_txn=True)
+@data_command("ttl")
 @click.argument("key", type=KEY)
 async def ttl(call: Call, key: bytes) -> int:
     """Print how many seconds a key still has its value, or "never expires". Exit status 3 if it has none."""
@@ -26,14 +26,14 @@ async def ttl(call: Call, key: bytes) -> int:
     left_s = await call.db.ttl(key, timeout=call.timeout_s)
     if left_s is None:
         warn_of_directories(call, [key])
-        return await _absent(call, key)
+        return report_missing([key])
     is_lasting = left_s == math.inf
     fields = {**json_key(key), "ttl": None if is_lasting else left_s}
     call.session.show(fields, "never expires" if is_lasting else f"{left_s:.3f}".rstrip("0").rstrip("."))
     return EXIT_DONE
 
 
-@data_command("expire", has_txn=True)
+@data_command("expire")
 @click.argument("key", type=KEY)
 @click.argument("after", metavar="TIME", type=SECONDS)
 @tables_option
@@ -41,17 +41,17 @@ async def expire(call: Call, key: bytes, after: float, ignore_tables: bool) -> i
     """Let a key expire after TIME, such as 90 or 10m. Exit status 3 if it has no value."""
     _check_family(call)
     await before_write(call, [key], ignore_tables)
-    return await _told(call, key, await call.db.expire(key, after, timeout=call.timeout_s))
+    return _told(call, key, await call.db.expire(key, after, timeout=call.timeout_s))
 
 
-@data_command("persist", has_txn=True)
+@data_command("persist")
 @click.argument("key", type=KEY)
 @tables_option
 async def persist(call: Call, key: bytes, ignore_tables: bool) -> int:
     """Let a key never expire. Exit status 3 if it has no value."""
     _check_family(call)
     await before_write(call, [key], ignore_tables)
-    return await _told(call, key, await call.db.persist(key, timeout=call.timeout_s))
+    return _told(call, key, await call.db.persist(key, timeout=call.timeout_s))
 
 
 class _TakesNegativeNumber(CommonCommand):
@@ -66,7 +66,7 @@ class _TakesNegativeNumber(CommonCommand):
         return super().parse_args(context, args)
 
 
-@data_command("increment", has_txn=True, creates=True, command_class=_TakesNegativeNumber)
+@data_command("increment", creates=True, command_class=_TakesNegativeNumber)
 @click.argument("key", type=KEY)
 @click.argument("by", type=int, default=1)
 @tables_option
@@ -84,13 +84,8 @@ def _check_family(call: Call) -> None:
         raise click.UsageError("only values in the column family default can expire")
 
 
-async def _told(call: Call, key: bytes, has_value: bool) -> int:
+def _told(call: Call, key: bytes, has_value: bool) -> int:
     if not has_value:
-        return await _absent(call, key)
+        return report_missing([key])
     call.session.show({**json_key(key), "written": True}, "OK")
     return EXIT_DONE
-
-
-async def _absent(call: Call, key: bytes) -> int:
-    await report_missing(call, [key])
-    return EXIT_NO

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from flaredb.client.core.watching import Event
 
 
-@data_command("watch", has_txn=True)
+@data_command("watch")
 @range_options
 @click.option("--after", metavar="REVISION", help="resume where an earlier watch of the same range ended")
 @click.option("--old-values", is_flag=True, help="also print the value before each change")
@@ -47,7 +47,7 @@ async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool,
     finally:
         sys.stdout.flush()
         echo(f"flaredb: to go on from here: --after {watched.revision}", err=True)
-        if call.is_txn:
+        if call.uses_database:
             watched.close()
 
 

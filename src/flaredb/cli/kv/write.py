@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-import operator
 import sys
-from collections.abc import Sequence
-from dataclasses import replace
 
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
-from flaredb.cli.kv.kinds import NOUNS, PLAIN, TXN, count_some, kind_options, report_left_out, some
 from flaredb.cli.kv.write_warnings import before_write, tables_option
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
 from flaredb.model.notation import readable_key, shown
 
+COUNTED_MAX = 10_000
+"""The question before a delete counts keys up to this number."""
 
-@data_command("put", has_txn=True, creates=True)
+
+@data_command("put", creates=True)
 @click.argument("key", type=KEY)
 @click.argument("value", type=VALUE_OR_STDIN)
 @click.option("--if-absent", is_flag=True, help="only if the key has no value; else exit status 3")
@@ -56,7 +55,7 @@ def _read_stdin() -> bytes:
     return value
 
 
-@data_command("cas", has_txn=True, creates=True)
+@data_command("cas", creates=True)
 @click.argument("key", type=KEY)
 @click.argument("old", type=VALUE, required=False)
 @click.argument("new", type=VALUE, required=False)
@@ -99,7 +98,6 @@ def _swap(old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -
 @click.option("--yes", is_flag=True, help="do not ask before deleting a range")
 @click.option("--in-batches", is_flag=True, help="in the database: use many transactions instead of one")
 @tables_option
-@kind_options
 async def delete(
     call: Call,
     keys: tuple[bytes, ...],
@@ -108,7 +106,6 @@ async def delete(
     yes: bool,
     in_batches: bool,
     ignore_tables: bool,
-    kinds: tuple[str, ...],
 ) -> int:
     """Delete keys, or all keys of a range. A missing key is not an error.
 
@@ -123,41 +120,32 @@ async def delete(
     what = _range_text(**bounds)
     if not (keys or yes or sys.stdin.isatty()):
         raise click.UsageError(f"this deletes {what}: confirm it with --yes")
-    await before_write(replace(call, is_txn=TXN in kinds), keys, ignore_tables or everything, bounds)
-    if not keys and not yes:
-        found = [some(await count_some(call, kind, bounds), NOUNS[kind]) for kind in kinds]
-        click.confirm(f"Delete {what} ({' and '.join(found)})?", abort=True, err=True)
-    for kind in kinds:
-        if kind == PLAIN or call.is_in_transaction:
-            await _delete(call, keys, bounds, everything)
-        elif keys:
-            await call.commit(operator.methodcaller("delete_many", keys))
-        elif in_batches or PLAIN in kinds:
-            await call.database.delete_range(**bounds, everything=everything, in_batches=True, timeout=call.timeout_s)
-        else:
-            await _delete_atomically(call, bounds, everything)
-    call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
-    # With --data, the other kind is meant to stay, such as the database after raw data was moved into it.
-    if not call.session.data and (TXN not in kinds or (PLAIN not in kinds and call.session.uses_database)):
-        await report_left_out(call, TXN if PLAIN in kinds else PLAIN, "deleted", bounds, keys)
-    return EXIT_DONE
-
-
-async def _delete(call: Call, keys: Sequence[bytes], bounds: Bounds, everything: bool) -> None:
+    await before_write(call, keys, ignore_tables or everything, bounds)
     if keys:
         await call.db.delete_many(keys, **call.options)
     else:
-        await call.db.delete_range(**bounds, everything=everything, **call.options)
+        if not yes:
+            click.confirm(f"Delete {what} ({await _counted(call, bounds)})?", abort=True, err=True)
+        await _delete_range(call, bounds, everything, in_batches)
+    call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
+    return EXIT_DONE
 
 
-async def _delete_atomically(call: Call, bounds: Bounds, everything: bool) -> None:
+async def _counted(call: Call, bounds: Bounds) -> str:
+    from flaredb.status.words import count
+
+    found = sum([1 async for _ in call.db.scan(**bounds, keys_only=True, limit=COUNTED_MAX + 1, **call.options)])
+    noun = "database key" if call.uses_database else "raw key"
+    return f"more than {COUNTED_MAX:,} {noun}s" if found > COUNTED_MAX else count(found, noun)
+
+
+async def _delete_range(call: Call, bounds: Bounds, everything: bool, in_batches: bool) -> None:
     from flaredb.errors import TransactionTooLargeError
 
     try:
-        async with call.db.transaction(timeout=call.timeout_s) as txn:
-            await txn.delete_range(**bounds, everything=everything)
+        await call.db.delete_range(**bounds, everything=everything, in_batches=in_batches, **call.options)
     except (TransactionTooLargeError, TimeoutError) as error:
-        if isinstance(error, ConnectionError):
+        if isinstance(error, ConnectionError) or in_batches or call.is_in_transaction or not call.uses_database:
             raise
         raise FlareDBError(f"{error}; if the range is too large for one transaction, add --in-batches") from error
 

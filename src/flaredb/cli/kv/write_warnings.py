@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import re
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
 import click
 
-from flaredb.cli.grammar import DATA_VARIABLE
+from flaredb.cli.grammar import is_directory
 from flaredb.cli.kv.calls import Bounds, Call
-from flaredb.cli.kv.kinds import PROBE_S, warn_of_directories
 from flaredb.cli.terminal import warn
 from flaredb.model.errors import FlareDBError
 
-SEARCH_S = 0.5
-"""Deadline of the search for any key of the database, which has to visit every region if there is none."""
+PROBE_S = 2.0
+"""Deadline of a look at the data before a write, which locks can delay."""
 
 _DESCRIBED = re.compile(rb"(^| )table \S+ (\(|index \S+ \(|definition$)")
 """A table's key as a terminal shows it, after a shell has removed the quotes."""
@@ -29,10 +28,7 @@ async def before_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, b
     warn_of_directories(call, keys)
     if b"table" in keys and _DESCRIBED.search(b" ".join(keys)):
         warn(f"these words are taken as {len(keys)} separate keys; to delete a row, use `flaredb table delete`")
-    if not call.is_txn:
-        if text := await raw_data_warning(call, keys):
-            warn(text)
-    elif not ignore_tables:
+    if call.uses_database and not ignore_tables:
         bounds = bounds or {}
         for name in await _tables_of(call, keys or await _ends(call, bounds), bounds.get("prefix")):
             warn(
@@ -41,35 +37,15 @@ async def before_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, b
             )
 
 
-async def raw_data_warning(call: Call, keys: Sequence[bytes] = ()) -> str:
-    """The warning for a write that goes to raw data only by default, or "". A shell gets it once.
+def warn_of_directories(call: Call, keys: Sequence[bytes]) -> None:
+    """Warn of keys that are the path of a database, if the command names none."""
+    if call.session.is_database:
+        return
+    for path in filter(is_directory, map(os.fsdecode, keys)):
+        from flaredb.client.directory.layout import MARKER
 
-    Scripts get it only if the database is in use, so those of a cluster that has only raw data stay quiet.
-    """
-    session = call.session
-    if call.is_data_named or session.data or session.default_data or call.cf is not None:
-        return ""
-    if session.caller is not None:
-        if session.caller.has_written_raw:
-            return ""
-        session.caller.has_written_raw = True
-    if not (sys.stderr.isatty() or await _is_database_used(call, keys)):
-        return ""
-    return (
-        "this changes raw data, which programs that use flaredb.open do not see; choose with --data database or "
-        f"--data raw, or set {DATA_VARIABLE}"
-    )
-
-
-async def _is_database_used(call: Call, keys: Sequence[bytes]) -> bool:
-    db = call.database
-    with suppress(FlareDBError):
-        # The key comes first, because the client may have no right to scan.
-        if keys and await db.get(keys[0], timeout=_probe_s(call)) is not None:
-            return True
-        timeout_s = min(SEARCH_S, _probe_s(call)) if keys else _probe_s(call)
-        return bool([key async for key in db.scan(keys_only=True, limit=1, timeout=timeout_s)])
-    return False
+        if os.path.exists(os.path.join(path, MARKER)):
+            warn(f"{path} is taken as a key; to use the database in that directory, write --db {path}")
 
 
 async def _ends(call: Call, bounds: Bounds) -> list[bytes]:

@@ -29,7 +29,6 @@ class ShellCaller:
     def __init__(self, addresses: str) -> None:
         self.addresses = addresses
         self.txn: Any = None
-        self.has_written_raw = False
         self.has_failed = False
         """Whether a line has failed since the transaction began. It can only be rolled back then."""
         self._loop = asyncio.new_event_loop()

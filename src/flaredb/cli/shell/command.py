@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from flaredb.cli.grammar import RAW, RootCommand, Session, data_option, is_directory, pass_session
+from flaredb.cli.grammar import DATABASE, RAW, RootCommand, Session, data_option, is_directory, pass_session
 
 
 @click.command("shell", cls=RootCommand)
@@ -17,7 +17,7 @@ from flaredb.cli.grammar import RAW, RootCommand, Session, data_option, is_direc
 def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> int:
     """Read and write a database interactively: flaredb shell --db ./shop
 
-    Without --db, the shell uses a cluster: its database if FLAREDB_DATA=database is set, and otherwise its raw data.
+    Without --db, it uses the database that FLAREDB_URL names.
 
     It has the commands of `flaredb kv`, and begin, commit and rollback for transactions; `help` lists them all. Without
     a terminal, it reads lines from standard input, and the exit status is 0 only if none of them fails.
@@ -26,8 +26,10 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
     from flaredb.cli.shell.lines import Lines, read_lines, run_all
 
     # The choice becomes the default of all lines, which may have a --data of their own.
-    is_raw_chosen = not session.uses_database and bool(session.data or session.default_data)
-    session.is_database, session.data, session.default_data = session.uses_database, "", RAW if is_raw_chosen else ""
+    uses_database = session.uses_database
+    if session.data:
+        session.is_database, session.data = uses_database, ""
+        session.default_data = DATABASE if uses_database else RAW
     if is_directory(session.location):
         from flaredb.cli.directories import served
 
@@ -41,5 +43,5 @@ def shell(session: Session, execute: tuple[str, ...], stop_on_error: bool) -> in
         from flaredb.cli.shell.greeting import greet
         from flaredb.cli.shell.prompt import talk
 
-        greet(caller, session.is_database)
+        greet(caller, uses_database)
         return talk(lines, session.location)

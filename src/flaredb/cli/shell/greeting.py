@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 REGIONS_COUNTED = 1_000
 
 
-def greet(caller: ShellCaller, is_database: bool) -> None:
+def greet(caller: ShellCaller, uses_database: bool) -> None:
     """Print which cluster and data this is. If it does not answer, print that and go on: it may come back."""
 
     async def ask(pd: PdClient) -> str:
@@ -30,7 +30,5 @@ def greet(caller: ShellCaller, is_database: bool) -> None:
     except FlareDBError as error:
         what = f"the cluster does not answer: {error}"
     echo(f"flaredb {__version__}   {what}   help lists the commands, Tab completes")
-    if is_database:
-        echo("Commands use the database, as flaredb.open does.")
-    else:
-        echo("Commands use raw data. For the database of flaredb.open, start the shell with --data database.")
+    if not uses_database:
+        echo("Commands use raw data, which programs that use flaredb.open do not see.")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from flaredb.cli.grammar import PrintingCommand, Session, data_option, pass_session
-from flaredb.cli.notation import KEY, bound_cells, bounds_note, json_key, key_cell, range_cell
+from flaredb.cli.notation import KEY, bound_cells, json_key, key_cell, range_cell
 from flaredb.cli.output import Column, Facts, Table
 from flaredb.cli.shell.caller import caller_of
 from flaredb.model.errors import FlareDBError
@@ -97,7 +97,6 @@ def regions(session: Session, start: bytes, limit: int) -> None:
                 f"{region.epoch.version}.{region.epoch.conf_ver}",
             ]
         )
-    table.note = bounds_note(session, table)
     if len(cluster.routes) > limit:
         end = format_key(cluster.routes[limit - 1].region.end_key)
         table.note = f"there are more: --limit, or --start {end}\n{table.note}".rstrip()

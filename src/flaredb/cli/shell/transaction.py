@@ -16,17 +16,18 @@ from flaredb.cli.shell.caller import caller_of
 def begin(session: Session, pessimistic: bool) -> None:
     """Begin a transaction: until commit or rollback, the data commands belong to it.
 
-    A transaction always uses the database, and is serializable. In a shell on raw data it has only snapshot isolation,
-    and commands outside of it need --data database to see its writes.
+    It is serializable.
     """
     caller = caller_of(session)
     if caller.txn is not None:
         raise click.UsageError("a transaction has begun already: commit it or roll it back")
+    if not session.uses_database:
+        raise click.UsageError("raw data has no transactions: start the shell with --data database")
 
     async def open_one(db: Any) -> Any:
         from flaredb.client.database.aio_database import Database
 
-        return (Database(db) if session.is_database else db).transaction(pessimistic=pessimistic)
+        return Database(db).transaction(pessimistic=pessimistic)
 
     caller.txn, caller.has_failed = caller.run(open_one, False), False
     session.show({"begun": True}, "OK")

@@ -38,6 +38,6 @@ def table() -> None:
       flaredb table import books books.csv --db ./shop
       flaredb table scan books --limit 10 --db ./shop
 
-    Tables are always in the database, never in raw data. Only the application can upgrade a row of an older version,
-    so these commands show and copy such a row as it is stored, with its version.
+    Only the application can upgrade a row of an older version, so these commands show and copy such a row as it is
+    stored, with its version.
     """

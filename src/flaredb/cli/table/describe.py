@@ -9,8 +9,7 @@ import click
 import msgspec
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
-from flaredb.cli.kv.calls import Call, data_command
-from flaredb.cli.kv.kinds import check_database_only
+from flaredb.cli.kv.calls import Call, check_database_only, data_command
 from flaredb.cli.output import Column, Table
 from flaredb.cli.table.opening import opened, table_command, view_option
 from flaredb.cli.terminal import visible

@@ -92,14 +92,15 @@ class RoundedRoutes:
         """Serve DATA_KINDS."""
         now_s = time.monotonic()
         kinds = DataKinds(
-            _has_rows(engine, CLIENT_CFS),
-            _has_rows(engine, (DATA_CFS[TXN_LATEST], DATA_CFS[TXN_LOCK])),
+            has_rows(engine, CLIENT_CFS),
+            has_rows(engine, (DATA_CFS[TXN_LATEST], DATA_CFS[TXN_LOCK])),
             {region_id: int((now_s - at_s) * 1000) for region_id, at_s in self._refused_s.items()},
         )
         reply.answer(dump_record(kinds))
 
 
-def _has_rows(engine: Engine, families: Iterable[str]) -> bool:
+def has_rows(engine: Engine, families: Iterable[str]) -> bool:
+    """Whether any of the column families has a row, or too many deleted ones to tell quickly."""
     try:
         return any(list(engine.scan(cf, b"", None, limit=1, deleted_max=DELETED_MAX)) for cf in families)
     except TooManyDeleted:

@@ -8,12 +8,14 @@ from dataclasses import replace
 
 import msgspec
 
+from flaredb.model.commands import CLIENT_CFS
 from flaredb.model.ids import StoreId
 from flaredb.security.rights import Right
 from flaredb.security.tls import Tls
 from flaredb.server.grpc.call import Reply, Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines
 from flaredb.server.grpc.stream import Stream
+from flaredb.server.kv.rounded_routes import has_rows
 from flaredb.server.roll_call.addresses import STEP_SECONDS, Successes, paced, try_address
 from flaredb.store.health.report import Lag, lags_now, lasting_lags, unheard_stores
 from flaredb.store.messages import LinksDoubted
@@ -79,6 +81,7 @@ class RollCallService:
             behind_regions=tuple(peer.region.id for peer in store.readiness.behind()),
             lagging=tuple((lag.region_id, lag.voter.store_id) for lag in lags),
             is_stopping=store.is_leaving or store.is_closing or has_moved,
+            has_raw=not self._own_id().is_member and has_rows(store.engine, CLIENT_CFS),
             failures=failures,
             has_proof=True,
         )

@@ -75,6 +75,7 @@ class RollCallPages:
                 "behind_regions": report.behind_regions,
                 "lagging": report.lagging,
                 "is_stopping": report.is_stopping,
+                "has_raw": report.has_raw,
                 "failures": [_failure_shape(failure, server.is_member) for failure in report.failures],
                 "has_proof": report.has_proof,
                 "unreached": [_failure_shape(failure, server.is_member) for failure in outcome.unreached],
