@@ -112,7 +112,7 @@ def test_servers_that_a_full_stop_has_left_old_join_once_they_are_upgraded(tmp_p
         check_whole(cluster)
 
 
-@pytest.mark.parametrize("release", nightly_after(1, ["0.9.0", "0.3.0"]))
+@pytest.mark.parametrize("release", nightly_after(2, ["0.9.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"]))
 def test_an_old_client_is_refused_before_it_writes(tmp_path, release):
     with Cluster(tmp_path, 1) as cluster, flaredb.open(cluster.pd_address, timeout=HANG_S) as db:
         command, former = [sys.executable, "-P", "-c", CLIENT, cluster.pd_address], environment_of(release, tmp_path)
