@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 from dataclasses import replace
 
 import grpc
@@ -67,6 +68,33 @@ async def client(pd: FakePd) -> AsyncIterator[PdClient]:
 async def test_connect_learns_the_cluster(client: PdClient, pd: FakePd) -> None:
     assert client.cluster_id == ClusterId(77)
     assert await client.leader() == pd.address
+
+
+@pytest.mark.parametrize(
+    ("release", "version", "commit", "is_refused"),
+    [
+        ("0.12.0", "v6.5.0", "", False),
+        ("1.0.0", "v6.5.0", "", False),
+        ("", "v8.5.0", "d190c0e", False),
+        ("", "v6.5.0", "", True),
+    ],
+    ids=["today", "later", "TiKV", "without a roll call"],
+)
+async def test_only_a_pd_that_is_too_old_is_refused(release, version, commit, is_refused):
+    class Named(FakePd):
+        def GetMembers(self, request, response):
+            super().GetMembers(request, response)
+            response.release, response.leader.binary_version, response.leader.git_hash = release, version, commit
+
+    pd = await Named().start()
+    client = PdClient([pd.address], TIMES)
+    try:
+        with pytest.raises(PdError, match="too old: upgrade it") if is_refused else nullcontext():
+            await client.connect()
+        assert set(pd.calls) == {"GetMembers"}
+    finally:
+        await client.close()
+        await pd.stop()
 
 
 async def test_ids_stores_and_bootstrap(client: PdClient, pd: FakePd) -> None:

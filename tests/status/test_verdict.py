@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from flaredb.model.releases import UPGRADE_ADVICE
 from flaredb.status.facts import ClusterFacts, PdMemberFacts, Reach
 from flaredb.status.verdict import Level, judge, spare, unreachable, work_left
 from flaredb.status.words import about, ago, count, named
@@ -477,3 +478,10 @@ def test_a_learner_without_an_operator_is_noted_with_the_orders_that_end_it() ->
     (note,) = judge(cluster(stores, regions)).notes
     assert all(f"flaredb ctl operator add {order} 1 4" in note for order in ("add-peer", "remove-peer"))
     assert not judge(cluster(stores, regions, moves=(MOVE,))).notes
+
+
+@pytest.mark.parametrize(("release", "level"), [("0.10.0", Level.DEGRADED), ("0.11.0", Level.HEALTHY)])
+def test_a_store_that_pd_refuses_for_its_age_is_named_with_the_step(release, level):
+    verdict = judge(cluster((store(1), store(2), store(3, version=release))))
+    assert verdict.level == level
+    assert any("store 3" in note and UPGRADE_ADVICE in note for note in verdict.notes) == (level == Level.DEGRADED)

@@ -10,6 +10,7 @@ import pytest
 import uvloop
 
 from flaredb.model.ids import ClusterId, PeerId, RegionId, StoreId
+from flaredb.model.releases import UPGRADE_ADVICE
 from flaredb.raft.types import Entry, Message, MessageType
 from flaredb.server.listening import ConnectionLimits
 from flaredb.server.peers.link import PeerCounters, PeerLinkLimits, PeerLinks, PeerServer
@@ -238,6 +239,33 @@ async def test_a_wrong_store_is_refused_with_a_reason_on_both_sides(
     assert any("refused:" in line for line in lines)
     assert net.received == []
     assert net.reached == []
+
+
+@pytest.mark.parametrize("is_too_old", [False, True])
+async def test_a_store_with_an_earlier_welcome_gets_messages_only_if_it_is_of_0_11(net, monkeypatch, is_too_old):
+    async def predates(*_):
+        return is_too_old
+
+    monkeypatch.setattr("flaredb.server.peers.server.WELCOME_BODY", b"\2")
+    monkeypatch.setattr("flaredb.server.peers.link.predates_0_11", predates)
+    await net.server()
+    links, told = net.dialler(), []
+    links.on_release = lambda *said: told.append(said)
+    links.send(TWO, [envelope(1)])
+    await eventually(lambda: net.received or net.unreached)
+    assert (told[0], net.indexes()) == ((TWO, is_too_old), [] if is_too_old else [1])
+
+
+async def test_a_process_that_is_too_old_is_shut_out_until_it_is_known_to_be_upgraded(net: Net) -> None:
+    server, links, refusals = await net.server(), net.dialler(), []
+    links.on_refused = refusals.append
+    links.send(TWO, [envelope(1)])
+    await eventually(lambda: net.received)
+    server.note_release(ONE, True)
+    await eventually(lambda: links.send(TWO, [envelope(2)]) or refusals)
+    assert (UPGRADE_ADVICE in refusals[0], net.indexes()) == (True, [1])
+    server.note_release(ONE, False)
+    await eventually(lambda: links.send(TWO, [envelope(3)]) or 3 in net.indexes())
 
 
 async def test_the_same_trouble_is_logged_once(net: Net, caplog: pytest.LogCaptureFixture) -> None:
