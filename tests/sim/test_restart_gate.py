@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from flaredb.rpc.errors import RpcError
 from flaredb.server.peers import identify
 from flaredb.server.roll_call import addresses, leader, plan, service
 from flaredb.sim.options import draw_plans
@@ -19,20 +18,15 @@ pytestmark = pytest.mark.thorough
 REGION_OF, CHECK_HEALTH = gather.region_of, gather.check_health
 UNSERVED, FALSE_ALARM = "a client is not served", "flaredb status (still )?fails"
 OVERLOOKED = f"{UNSERVED}|flaredb status overlooks"
-ASK_IDENTITY, MEMBER_TARGETS = addresses._ask_identity, plan.member_targets
+FAILURE_OF, MEMBER_TARGETS = addresses.failure_of, plan.member_targets
 
 
 async def nothing_fails(*_):
     return None
 
 
-async def refusal_passes(channel, wanted, padding):
-    try:
-        return await ASK_IDENTITY(channel, wanted, padding)
-    except RpcError as error:
-        if error.code is Status.UNIMPLEMENTED or error.is_denied:
-            return wanted
-        raise
+def refusal_passes(target, error):
+    return None if error.code is Status.UNIMPLEMENTED or error.is_denied else FAILURE_OF(target, error)
 
 
 def by_own_view(pd):
@@ -42,6 +36,7 @@ def by_own_view(pd):
 
 
 NO_WITNESS = (service, "try_address", nothing_fails)
+REFUSALS_PASS = [(module, "failure_of", refusal_passes) for module in (addresses, leader)]
 BUGS = {
     "a cut between followers is discarded": (
         "store_cut",
@@ -51,8 +46,8 @@ BUGS = {
     ),
     "members do not report their links": ("member_cut", UNSERVED, NO_WITNESS, (promise, "_member_cuts", lambda _: {})),
     "any answer at an address counts": ("client_address", OVERLOOKED, (addresses, "_compare", lambda *_: None)),
-    "a refusal counts for a store": ("foreign_server", OVERLOOKED, (addresses, "_ask_identity", refusal_passes)),
-    "a refusal counts for a member": ("member_address", OVERLOOKED, (addresses, "_ask_identity", refusal_passes)),
+    "a refusal counts for a store": ("foreign_server", OVERLOOKED, *REFUSALS_PASS),
+    "a refusal counts for a member": ("member_address", OVERLOOKED, *REFUSALS_PASS),
     "only a member's first URL is tried": (
         "member_address",
         OVERLOOKED,
