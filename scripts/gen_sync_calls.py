@@ -21,7 +21,6 @@ TWINS = {
     "raw/aio_calls.py": "raw/sync_calls.py",
     "raw/aio_typed.py": "raw/sync_typed.py",
     "raw/aio_watch.py": "raw/sync_watch.py",
-    "txn/aio_begin.py": "txn/sync_begin.py",
     "txn/aio_runner.py": "txn/sync_runner.py",
     "txn/aio_transaction.py": "txn/sync_transaction.py",
     **{f"tables/{file.name}": f"tables/sync{file.name[3:]}" for file in CLIENT.glob("tables/aio_*.py")},
@@ -48,7 +47,7 @@ REPLACED = (
     (r"\basync with ", "with "),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
     (
-        r"\bAsync(Iterator|Calls|Scan|Pending|Reads|Writes|Watch|Begin|Runner|CallOrder|DictReads|DictWrites)\b",
+        r"\bAsync(Iterator|Calls|Scan|Pending|Reads|Writes|Watch|Runner|CallOrder|DictReads|DictWrites)\b",
         r"Sync\1",
     ),
     (r"\bSync(DictReads|DictWrites)\b", r"\1"),
@@ -57,7 +56,7 @@ REPLACED = (
     (r"\bSyncIterator\b", "Iterator"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
-    (r"\baio_(scan|calls|data|watch|begin|runner|transaction|client|typed|view|viewing|database)\b", r"sync_\1"),
+    (r"\baio_(scan|calls|data|watch|runner|transaction|client|typed|view|viewing|database)\b", r"sync_\1"),
 )
 
 

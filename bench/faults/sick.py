@@ -83,7 +83,7 @@ def calls_of(address: str, stack: ExitStack) -> dict[str, Call]:
     lease.take()
 
     def commit() -> None:
-        with txn.transaction() as begun:
+        with flaredb.Database(txn).transaction() as begun:
             begun.put(b"committed", b"v")
 
     def timestamp() -> object:

@@ -76,7 +76,7 @@ def main(argv: list[str] | None = None) -> None:
     with started("slow-sync") as cluster, flaredb.connect(cluster.pds[0].ports.address) as db:
 
         def commit() -> None:
-            with db.transaction() as begun:
+            with flaredb.Database(db).transaction() as begun:
                 begun.put(b"committed", b"v")
 
         calls: list[Callable[[], object]] = [lambda: db.put(KEY, b"v", idempotent=True), commit]

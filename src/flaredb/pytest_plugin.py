@@ -45,11 +45,12 @@ def flaredb_cluster(flaredb_session_cluster: Cluster) -> Cluster:
 @pytest.fixture
 def flaredb_client(flaredb_cluster: Cluster) -> Iterator[Client]:
     """A synchronous client of ``flaredb_cluster``; all keys are removed first."""
+    from flaredb.client.database.sync_database import Database
+
     with flaredb_cluster.connect() as client:
         for cf in ("default", "lock", "write"):
             client.delete_range(everything=True, cf=cf, idempotent=True, timeout=30)
-        with client.transaction(timeout=30) as txn:
-            txn.delete_many(list(txn.scan(keys_only=True)))
+        Database(client).delete_range(everything=True, timeout=30)
         yield client
 
 

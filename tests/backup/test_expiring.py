@@ -43,7 +43,7 @@ def fill(db):
 
 
 def with_times(shop):
-    with shop.db.snapshot() as snapshot:
+    with shop.database.snapshot() as snapshot:
         return list(snapshot.scan_with_expiry())
 
 

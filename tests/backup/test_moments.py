@@ -223,7 +223,7 @@ def test_a_backup_of_an_earlier_release_under_another_prefix(shop, old, new):
     def moved(pairs):
         return {new + key[6:]: value for key, value in pairs.items() if key.startswith(b"order/")}
 
-    shop.db.run_transaction(lambda txn: txn.put_many({b"order/1": b"today", new + b"x": b"in the way"}))
+    shop.database.run_transaction(lambda txn: txn.put_many({b"order/1": b"today", new + b"x": b"in the way"}))
     words = ("restore", old / "all", *PREFIX, "--into-prefix", new.decode())
     assert "already has rows" in shop.backup(*words, code=1)
     shop.backup(*words, "--replace")

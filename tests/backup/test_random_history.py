@@ -197,7 +197,7 @@ class History:
         assert "more than one history" in self.target.backup(*own, code=1)
         self.command("ctl", "config", "set", "backup-place", self.place)
         self.target.backup(*own)
-        with self.target.db.snapshot() as snapshot:
+        with self.target.database.snapshot() as snapshot:
             assert rows_in(snapshot) == rows
 
     def clean_by_age(self):
@@ -260,7 +260,7 @@ class History:
 
     def restored(self, moment, history=None):
         self.target.backup("restore", self.place, "--as-of", moment, "--replace", *options(history or self.own))
-        with self.target.db.snapshot() as snapshot:
+        with self.target.database.snapshot() as snapshot:
             return rows_in(snapshot)
 
     def check(self):

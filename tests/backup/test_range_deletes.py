@@ -82,7 +82,7 @@ def test_an_undecided_range_delete_follows_its_primary(is_committed):
 
 @pytest.fixture
 def filled(shop):  # noqa: F811
-    shop.db.run_transaction(lambda txn: txn.put_many(KEPT | DOOMED))
+    shop.database.run_transaction(lambda txn: txn.put_many(KEPT | DOOMED))
     return shop
 
 

@@ -14,6 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 import flaredb
+from flaredb import Database
 from flaredb.backup import cluster_rows, create, restore
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.manifest import find_backup, write_manifest
@@ -41,7 +42,7 @@ DAY_MS = 86_400_000
 
 class Shop:
     def __init__(self, cluster, db):
-        self.cluster, self.db = cluster, db
+        self.cluster, self.db, self.database = cluster, db, Database(db, "snapshot")
 
     def backup(self, *words, code=0):
         ran = run("backup", *map(str, words), "--pd", self.cluster.url)
@@ -49,7 +50,7 @@ class Shop:
         return ran.out + ran.err
 
     def committed(self):
-        with self.db.snapshot() as snapshot:
+        with self.database.snapshot() as snapshot:
             return dict(snapshot.scan())
 
     def die(self, *arguments, **options):
@@ -60,13 +61,13 @@ class Shop:
         asyncio.run(work())
 
     def now_ts(self):
-        with self.db.transaction() as txn:
+        with self.database.transaction() as txn:
             txn.get(b"any")
         return txn.start_ts
 
     def write(self, value):
         """Returns a time at which both keys have the value."""
-        self.db.run_transaction(lambda txn: txn.put_many({b"account/0": value, b"order/0": value}))
+        self.database.run_transaction(lambda txn: txn.put_many({b"account/0": value, b"order/0": value}))
         now_ms = (self.now_ts() >> LOGICAL_BITS) + 1
         assert wait_until(lambda: self.now_ts() >> LOGICAL_BITS > now_ms, HANG_S)
         return datetime.fromtimestamp(now_ms / 1000, UTC).isoformat()
@@ -194,7 +195,7 @@ def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path)
 @pytest.mark.thorough
 def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop, tmp_path, is_async, is_gone):
     keys = [b"account/1", b"order/1", b"order/2"]
-    shop.db.run_transaction(lambda txn: txn.put(b"order/0", b"before"))
+    shop.database.run_transaction(lambda txn: txn.put(b"order/0", b"before"))
     shop.die(keys, committed=3, is_async=is_async, pause=lambda: shop.backup("create", tmp_path, *PREFIX))
     rewrite(tmp_path, outcomes=[], timestamp=shop.now_ts())
     if is_async:  # its commit timestamp can be older than its last prewrite
@@ -266,14 +267,14 @@ def test_a_commit_just_before_the_deletion_stays_outside_the_range(shop, old, mo
 
 
 def test_a_transaction_that_read_the_replaced_rows_cannot_overwrite_the_restored_ones(shop, old):
-    shop.db.run_transaction(lambda txn: txn.put_many({b"order/%d" % number: b"wrong" for number in range(1_100)}))
-    txn = shop.db.transaction()
+    shop.database.run_transaction(lambda txn: txn.put_many({b"order/%d" % number: b"wrong" for number in range(1_100)}))
+    txn = shop.database.transaction()
     txn.put(b"order/0", txn.get(b"order/0") + b"!")
     shop.backup("restore", old / "all", *PREFIX, "--replace")
     with pytest.raises(ConflictError):
         txn.commit()
     assert shop.committed() == ORDERS
-    shop.db.run_transaction(lambda txn: txn.put(b"order/0", b"later"))
+    shop.database.run_transaction(lambda txn: txn.put(b"order/0", b"later"))
 
 
 def test_a_range_is_empty_if_readers_find_nothing(shop, old):
@@ -281,7 +282,7 @@ def test_a_range_is_empty_if_readers_find_nothing(shop, old):
     refusal = shop.backup("restore", old / "all", *PREFIX, code=1)
     assert "already has rows" in refusal
     assert "--into-prefix" in refusal
-    shop.db.run_transaction(lambda txn: [txn.delete(key) for key in (b"account/8", b"order/0")])
+    shop.database.run_transaction(lambda txn: [txn.delete(key) for key in (b"account/8", b"order/0")])
     shop.die([b"order/9"])
     shop.db.put(b"order/brief", b"1", ttl=0.001)
     assert wait_until(lambda: shop.db.get(b"order/brief") is None, HANG_S)
@@ -326,7 +327,7 @@ def test_timestamps_are_raised_to_those_of_the_backup(old):
         rewrite(old / "all", timestamp=ahead)
         assert "timestamps were raised by" in shop.backup("restore", old / "all")
         assert shop.committed() == ORDERS | OTHERS
-        with db.transaction() as txn:
+        with shop.database.transaction() as txn:
             txn.put(b"k", b"v")
         assert txn.commit_ts > ahead
         assert dict(db.scan()) == RAW
@@ -390,13 +391,13 @@ def test_a_range_is_not_replaced_with_nothing(shop, tmp_path, left):
 
     shop.write(b"old")
     useful = newest()
-    shop.db.run_transaction(lambda txn: txn.delete(b"order/0"))
+    shop.database.run_transaction(lambda txn: txn.delete(b"order/0"))
     if left != "deletion":
         shop.wipe(b"order/")
     if left == "lock":
         shop.die([b"order/1", b"order/2"])
     elif left == "expired value":
-        shop.db.run_transaction(lambda txn: txn.put(b"order/1", b"", ttl=0.5))
+        shop.database.run_transaction(lambda txn: txn.put(b"order/1", b"", ttl=0.5))
     elif left == "expired raw value":
         shop.db.put(b"order/1", b"", ttl=1)
     useless = newest()
@@ -434,7 +435,7 @@ def test_the_cluster_time_decides_which_raw_values_have_expired(shop, tmp_path, 
 def test_a_range_is_not_taken_back_to_before_its_first_row(shop, tmp_path):
     moment = shop.write(b"1")
     shop.db.put(b"user/raw", b"")
-    shop.db.run_transaction(lambda txn: txn.put(b"user/1", b"Ada"))
+    shop.database.run_transaction(lambda txn: txn.put(b"user/1", b"Ada"))
     shop.backup("create", tmp_path)
     told = shop.backup("restore", tmp_path, "--prefix", "user/", "--as-of", moment, "--replace", code=1)
     assert "has some at another moment" in told

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from flaredb import Database
 from flaredb.client.core.limits import ClientOptions
 from flaredb.engine.base import EngineFailed
 from flaredb.errors import ClientError
@@ -50,7 +51,7 @@ def test_pd_stops_and_goes_on(trouble: Trouble, reason: str, tmp_path: Path) -> 
         cluster.connect(options=options) as db,
     ):
         db.put(b"k", b"1")
-        with db.snapshot() as snapshot:
+        with Database(db).snapshot() as snapshot:
             before = snapshot.ts
         pd = cluster._running().pd
         with trouble(disk, pd.pid):
@@ -60,7 +61,7 @@ def test_pd_stops_and_goes_on(trouble: Trouble, reason: str, tmp_path: Path) -> 
             db.put(b"k", b"2")
             assert db.get(b"k") == b"2"
         cluster.restart_pd()
-        with db.snapshot() as snapshot:
+        with Database(db).snapshot() as snapshot:
             assert snapshot.ts > before
 
 
@@ -73,7 +74,7 @@ def test_pd_serves_and_starts_on_a_full_disk(tmp_path: Path) -> None:
         disk.full(),
     ):
         for number in range(3):
-            db.run_transaction(lambda txn: txn.put(b"k", b"%d" % number), timeout=60)  # noqa: B023
+            Database(db).run_transaction(lambda txn: txn.put(b"k", b"%d" % number), timeout=60)  # noqa: B023
             assert cluster._running().pd.is_running()
             cluster.kill_pd()
             cluster.restart_pd()
@@ -85,7 +86,7 @@ def test_pd_with_a_slow_disk_goes_on() -> None:
         pd = cluster._running().pd
         with syncs.injected(pd.pid, syncs.SLOW):
             for number in range(50):
-                db.run_transaction(lambda txn: txn.put(b"k", b"%d" % number), timeout=60)  # noqa: B023
+                Database(db).run_transaction(lambda txn: txn.put(b"k", b"%d" % number), timeout=60)  # noqa: B023
         assert pd.is_running()
 
 
@@ -93,7 +94,7 @@ def _is_stopped(cluster: Cluster) -> bool:
     """Ask for timestamps, which PD must save from time to time, until it has ended."""
     with cluster.connect(options=ClientOptions(timeout_ms=500)) as db:
         try:
-            with db.snapshot() as snapshot:
+            with Database(db).snapshot() as snapshot:
                 snapshot.get(b"k")
         except ClientError:
             pass

@@ -7,10 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import flaredb
+from flaredb import aio, codecs
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import ClosedError, ConflictError, RequestRefusedError, TransactionTooLargeError
-from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase
+from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryClient, MemoryDatabase
 from tests.client.as_sync import AsSync
 from tests.client.direct_rig import direct  # noqa: F401
 from tests.patience import HANG_S
@@ -249,12 +250,25 @@ def test_importing_everything_leaves_the_built_in_open():
     assert "open" not in names
 
 
-@pytest.mark.parametrize("kind", [MemoryDatabase, MemoryClient])
-def test_work_that_would_never_run_is_refused(kind):
+@pytest.mark.parametrize("name", ["transaction", "run_transaction", "snapshot"])
+def test_clients_of_raw_data_have_no_transactions(name):
+    assert not any(hasattr(kind, name) for kind in (flaredb.Client, aio.Client, MemoryClient, AsyncMemoryClient))
+    with MemoryClient() as raw:
+        for view in (raw.view("v/"), flaredb.TypedClient(raw, codecs.text())):
+            with pytest.raises(TypeError, match=r"raw data has no .*flaredb\.open"):
+                getattr(view, name)(*[print] * (name == "run_transaction"))
+
+
+def test_a_view_of_raw_data_cannot_join_a_transaction():
+    with MemoryDatabase() as db, db.transaction() as txn, pytest.raises(TypeError, match="raw data has no trans"):
+        MemoryClient(db.store).view("v/").within(txn)
+
+
+def test_work_that_would_never_run_is_refused():
     async def work(txn):
         txn.put(b"k", b"v")
 
-    with kind() as db:
+    with MemoryDatabase() as db:
         for runner in (db, db.view(b"view/")):
             with pytest.raises(TypeError, match="not awaited"):
                 runner.run_transaction(work)

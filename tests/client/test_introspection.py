@@ -126,5 +126,5 @@ def test_hints_name_the_real_classes(package):
     assert hints["return"] == package.Database | package.TypedDatabase[typing.Any, typing.Any]
     assert hints["codec"] == Name | Codec[typing.Any, typing.Any] | None
     assert typing.get_type_hints(package.Database.transaction)["return"] is package.Transaction
-    work = next(iter(typing.get_type_hints(package.Client.run_transaction).values()))
+    work = next(iter(typing.get_type_hints(package.Database.run_transaction).values()))
     assert (typing.get_origin(work), typing.get_args(work)[0]) == (Callable, [package.Transaction])

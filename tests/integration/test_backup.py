@@ -16,6 +16,7 @@ from unittest.mock import patch
 
 import pytest
 
+from flaredb import Database
 from flaredb.backup.create import Options, _Copy, create_backup
 from flaredb.backup.manifest import Manifest, backup_ids, find_backup
 from flaredb.backup.storage import open_storage
@@ -104,7 +105,7 @@ def test_a_range_means_the_same_keys_for_raw_and_transactional_data(tmp_path: Pa
             txn.put(name, b"changed")
 
     with Cluster(1, split_keys=["customers/010"]) as cluster, cluster.connect() as db:
-        db.run_transaction(put)
+        Database(db).run_transaction(put)
         db.put_many(dict.fromkeys(names + others, b"raw"))
         whole, part = str(tmp_path / "whole"), str(tmp_path / "part")
         flaredb(cluster, "backup", "create", part, *prefix)
@@ -113,11 +114,11 @@ def test_a_range_means_the_same_keys_for_raw_and_transactional_data(tmp_path: Pa
         rows = [find_backup(open_storage(place), "").rows for place in (whole, part)]
         assert rows == [2 * len(names + others)] * 2, "a part of a region was taken for all of it"
         for place, backup in ((whole, ""), (part, find_first(part))):
-            db.run_transaction(change)
+            Database(db).run_transaction(change)
             db.put_many(dict.fromkeys(names + others, b"changed"))
             assert "already has rows" in flaredb(cluster, "backup", "restore", place, backup, *prefix, code=1)
             flaredb(cluster, "backup", "restore", place, backup, *prefix, "--replace")
-            with db.snapshot() as snapshot:
+            with Database(db).snapshot() as snapshot:
                 assert dict(snapshot.scan()) == dict.fromkeys(names, b"transaction") | dict.fromkeys(others, b"changed")
             assert dict(db.scan(limit=None)) == dict.fromkeys(names, b"raw") | dict.fromkeys(others, b"changed")
 
@@ -133,17 +134,17 @@ def test_transactional_data_goes_back_to_any_moment_that_the_backup_covers(tmp_p
     with Cluster(1, split_keys=["account/5"]) as cluster, cluster.connect() as db:
         moments = []
         for _ in range(3):
-            db.run_transaction(deposit)
+            Database(db).run_transaction(deposit)
             moments.append(datetime.now(UTC).isoformat())
             pause(0.05)
         db.put(b"account/0", b"plain")
-        db.run_transaction(lambda txn: txn.delete(accounts[0]))
+        Database(db).run_transaction(lambda txn: txn.delete(accounts[0]))
         flaredb(cluster, "backup", "create", place)
         for moment, balance in zip(moments, (b"1", b"2", b"3"), strict=True):
             flaredb(cluster, "backup", "restore", place, "--as-of", moment, "--replace")
-            with db.snapshot() as snapshot:
+            with Database(db).snapshot() as snapshot:
                 assert dict(snapshot.scan()) == dict.fromkeys(accounts, balance)
-            db.run_transaction(deposit)
+            Database(db).run_transaction(deposit)
         assert dict(db.scan()) == {b"account/0": b"plain"}, "plain data stays"
         tomorrow = (datetime.now(UTC) + timedelta(days=1)).isoformat()
         assert "choose another backup" in flaredb(cluster, "backup", "restore", place, "--as-of", tomorrow, code=1)

@@ -7,6 +7,7 @@ import grpc
 import pytest
 
 import flaredb
+from flaredb import Database
 from flaredb.errors import UndeterminedError
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
@@ -29,7 +30,7 @@ def test_every_kind_of_call_goes_on():
         cluster.connect(timeout=30) as db,
         ThreadPoolExecutor(8) as threads,
     ):
-        db.run_transaction(lambda txn: [txn.put(key, b"0") for key in KEYS])
+        Database(db).run_transaction(lambda txn: [txn.put(key, b"0") for key in KEYS])
         watch = db.watch(prefix=b"a")
         members = cluster._running().pds
         leader = members[cluster.pd_leader() - 1]
@@ -39,7 +40,7 @@ def test_every_kind_of_call_goes_on():
         leader.child.send(signal.SIGSTOP)
         try:
             once = threads.submit(db.put, b"b", b"1")
-            calls = [threads.submit(db.run_transaction, lambda txn: [txn.put(key, b"1") for key in KEYS])]
+            calls = [threads.submit(Database(db).run_transaction, lambda txn: [txn.put(key, b"1") for key in KEYS])]
             calls += [threads.submit(Pd(address).get, "/stores") for address in followers]
             calls += [threads.submit(forwarded_id, address, db._core.cluster_id) for address in followers]
             changed = threads.submit(watch.next, 30)

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 import flaredb
+from flaredb import Database
 from flaredb.cli.official_client import connected
 from flaredb.model.keys import encode_memcomparable, split_point
 from tests.integration.cluster import CALM, Cluster
@@ -45,7 +46,7 @@ def test_every_client_sees_all_of_its_own_data(seed: int, tmp_path: Path) -> Non
     with Cluster(tmp_path, stores=1, split_keys=split_keys, config=CALM) as running:
         with flaredb.connect(running.pd_address, timeout=HANG_S) as db:
             db.put_many(dict.fromkeys(raw, b"raw"))
-            with db.transaction() as writes:
+            with Database(db).transaction() as writes:
                 writes.put_many(dict.fromkeys(txn, b"txn"))
         for _ in range(20):
             start, end = sorted(rng.sample([b"", *KEYS], 2))
@@ -54,7 +55,7 @@ def test_every_client_sees_all_of_its_own_data(seed: int, tmp_path: Path) -> Non
                 assert list(db.scan(start, end, keys_only=True)) == wanted_raw
                 assert list(db.scan(start, end, keys_only=True, reverse=True)) == wanted_raw[::-1]
                 assert db.count(start, end) == len(wanted_raw)
-                with db.snapshot() as now:
+                with Database(db).snapshot() as now:
                     assert list(now.scan(start, end, keys_only=True)) == wanted_txn
                     assert list(now.scan(start, end, keys_only=True, reverse=True)) == wanted_txn[::-1]
         with connected(running.pd_address) as official:

@@ -180,7 +180,7 @@ def test_a_failed_handshake_is_one_line(cluster: LocalCluster) -> None:
 def test_old_versions_are_removed(cluster: LocalCluster, certificates: dict[str, Tls]) -> None:
     files = certificates["a client's"].files
     with (
-        flaredb.connect(cluster.plan.pd_address, ca=files.ca, cert=files.cert, key=files.key) as db,
+        flaredb.open(cluster.plan.pd_address, ca=files.ca, cert=files.cert, key=files.key) as db,
         db.transaction() as txn,
     ):
         txn.put(b"k", b"v")

@@ -61,7 +61,7 @@ class Abandoned:
 
 @pytest.fixture
 def txn(cluster):
-    with Calls(cluster.pd_address) as calls, flaredb.connect(cluster.pd_address, timeout=HANG_S) as db:
+    with Calls(cluster.pd_address) as calls, flaredb.open(cluster.pd_address, timeout=HANG_S) as db:
         yield Abandoned(cluster, calls, db)
 
 

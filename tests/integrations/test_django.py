@@ -35,7 +35,7 @@ only_database = pytest.mark.parametrize("db", [MemoryDatabase], indirect=True)
 def db(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[MemoryClient]:
     if not settings.configured:
         settings.configure(
-            CACHES={"default": {"BACKEND": BACKEND, "LOCATION": "a:1"}},
+            CACHES={"default": {"BACKEND": BACKEND, "LOCATION": "a:1", "OPTIONS": {"database": False}}},
             SESSION_ENGINE="django.contrib.sessions.backends.cache",
         )
         django.setup()

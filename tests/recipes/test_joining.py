@@ -154,7 +154,7 @@ def test_a_reader_may_require_a_lock_that_it_got_after_its_own(shop):
 def test_only_transactions_on_the_same_data_are_joined(shop):
     raw = MemoryClient(shop.store)
     with pytest.raises(TypeError, match="raw data cannot join"):
-        Queue(raw, b"q/").put(b"", txn=raw.transaction())
+        Queue(raw, b"q/").put(b"", txn=shop.db.transaction())
     with pytest.raises(ValueError, match="of another database"):
         Queue(shop.db, b"q/").put(b"", txn=MemoryDatabase().transaction())
     with pytest.raises(TypeError, match="not Snapshot"):

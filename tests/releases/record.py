@@ -136,8 +136,8 @@ def record_cluster(place):
             raw.put(b"expired", b"1", ttl=1)
             raw.increment(b"counter", 7)
             Queue(raw, b"jobs/").put(b"job")
-            raw.run_transaction(lambda txn: txn.put_many(COMMITTED))
         with flaredb.open(address, timeout=HANG_S) as db:
+            db.put_many(COMMITTED)
             write_database(db)
         run("backup", "create", place / "backups" / "data", "--pd", address)
         run("ctl", "pd", "backup", place / "backups" / "pd.json", "--pd", address)

@@ -107,8 +107,8 @@ def check_cluster(release, address, *, has_history=True):
             assert 0 < db.ttl(b"lasting") < 50 * 365 * 86_400
             assert Queue(db, b"jobs/").claim().data == b"job"
             committed = COMMITTED
-        db.run_transaction(lambda txn: txn.put(b"today", b"1"), timeout=HANG_S)
-        with db.snapshot() as snapshot:
+        flaredb.Database(db).put(b"today", b"1", timeout=HANG_S)
+        with flaredb.Database(db).snapshot() as snapshot:
             others = {key: value for key, value in snapshot.scan() if not key.startswith((b"db", b"\x02table"))}
         assert others == {**committed, b"today": b"1"}
     if release in WITH_DATABASE:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from flaredb.backup.cluster_rows import PATIENCE_S, ClusterRows
 from flaredb.client.core.errors import LimitError, RequestRefusedError
 from flaredb.client.core.limits import ClientOptions
+from flaredb.client.database.aio_database import Database
 from flaredb.client.raw.aio_client import Client
 from flaredb.client.txn.upkeep import finish_dependent_locks
 from flaredb.model.commands import TXN_CFS, TXN_LOCK
@@ -42,7 +43,7 @@ async def has_txn_values(rows: ClusterRows, start: bytes, end: bytes) -> bool:
         lock = decode_lock(value)
         if lock.op == Op.PUT and not is_expired(lock.start_ts, lock.ttl, now_ts):
             return True
-    async with await client_of(rows.pd) as db, db.snapshot() as snapshot:
+    async with await client_of(rows.pd) as client, Database(client).snapshot() as snapshot:
         async for _ in snapshot.scan(start or None, end or None, limit=1):
             return True
     return False

@@ -40,7 +40,7 @@ def uses(key=b"fork/k"):
     value = os.urandom(8)
     db.put(key, value)
     assert db.get(key) == value
-    db.run_transaction(lambda txn: txn.put(key + b"/txn", value))
+    flaredb.Database(db).run_transaction(lambda txn: txn.put(key + b"/txn", value))
 
 def sockets():
     links = [os.path.realpath(f"/proc/self/fd/{name}").rpartition("/")[2] for name in os.listdir("/proc/self/fd")]
@@ -110,23 +110,23 @@ assert (is_child, os.waitpid(children[0], 0)[1], db.get(key)) == (None, 0, b"1")
 uses()
 reader, writer = os.pipe()
 def tell():
-    os.write(writer, db.transaction()._operations.txn.id.encode())
+    os.write(writer, flaredb.Database(db).transaction()._operations.txn.id.encode())
 in_child(tell), in_child(tell), tell()
 assert len({os.read(reader, 16) for _ in range(3)}) == 3
 """,
     "transactions stay the parent's": """
 for pessimistic in (False, True):
-    db.run_transaction(lambda txn: txn.delete(b"fork/open"))
-    txn = db.transaction(pessimistic=pessimistic)
+    flaredb.Database(db).run_transaction(lambda txn: txn.delete(b"fork/open"))
+    txn = flaredb.Database(db).transaction(pessimistic=pessimistic)
     txn.put(b"fork/open", b"1")
     def meddle():
         assert is_refused(lambda: txn.get(b"fork/other")) and is_refused(txn.commit)
     in_child(meddle)
     in_child(lambda: (txn.rollback(), uses(), db.close()))
-    with db.snapshot() as snapshot:
+    with flaredb.Database(db).snapshot() as snapshot:
         assert snapshot.get(b"fork/open") is None
     txn.commit()
-    assert db.run_transaction(lambda txn: txn.get(b"fork/open")) == b"1"
+    assert flaredb.Database(db).run_transaction(lambda txn: txn.get(b"fork/open")) == b"1"
 """,
     "locks and places stay the parent's": """
 from flaredb.recipes import LeaseLostError, Lock, Semaphore
@@ -160,7 +160,7 @@ for data in (db, flaredb.open(sys.argv[1], timeout=60)):
         assert os.waitpid(waiter, 0)[1] == 0
 """,
     "a child that ends the ordinary way": """
-with db.transaction(pessimistic=True) as txn:
+with flaredb.Database(db).transaction(pessimistic=True) as txn:
     txn.put(b"fork/open", b"2")
     if not (pid := os.fork()):
         uses()

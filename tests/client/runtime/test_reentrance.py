@@ -331,11 +331,11 @@ def test_every_call_tells_its_timeout(db, key, monkeypatch):
         data.get_many([key], timeout=77)
         data.count(prefix=key, timeout=77)
         assert list(data.scan(prefix=key, timeout=77))
-        with data.transaction(pessimistic=True, timeout=77) as txn:
-            txn.put(key, b"2")
-            assert list(txn.scan(prefix=key))
-        with data.snapshot(timeout=77) as snapshot:
-            snapshot.get(key)
+    with db.transaction(pessimistic=True, timeout=77) as txn:
+        txn.put(key, b"2")
+        assert list(txn.scan(prefix=key))
+    with db.snapshot(timeout=77) as snapshot:
+        snapshot.get(key)
     assert timeouts == {77}
 
 

@@ -30,13 +30,13 @@ import os, flaredb
 
 db = flaredb.connect(os.environ["SHOP_CLUSTER"], timeout=60)
 db.put(b"workers/importer", b"%d" % os.getpid())
-db.run_transaction(lambda txn: txn.put(b"workers/count", b"0"))
+flaredb.Database(db).run_transaction(lambda txn: txn.put(b"workers/count", b"0"))
 
 def count():
     def add(txn):
         txn.put(b"workers/count", b"%d" % (number := int(txn.get_for_update(b"workers/count")) + 1))
         return number
-    number = db.run_transaction(add, pessimistic=True)
+    number = flaredb.Database(db).run_transaction(add, pessimistic=True)
     db.put(b"workers/by/%d" % number, b"%d" % os.getpid())
     return number
 

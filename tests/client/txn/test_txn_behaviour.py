@@ -1,4 +1,4 @@
-"""One suite for transactions, four clients: synchronous and asyncio, in memory and against a real cluster."""
+"""One suite for transactions with snapshot isolation: synchronous and asyncio, in memory and on a real cluster."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 
+import flaredb
+from flaredb import aio
 from flaredb.client.core.txn.state.transaction import Phase
-from flaredb.testing import AsyncMemoryClient, Cluster, MemoryClient
+from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryDatabase
 from tests.client.as_sync import AsSync
 from tests.client.txn_behaviour import TxnBehaviour
 from tests.server.kv_rig import until
@@ -22,40 +24,40 @@ def emptied(db: Any) -> Any:
 
 
 class TestMemory(TxnBehaviour):
-    """MemoryClient."""
+    """MemoryDatabase."""
 
     @pytest.fixture
     def db(self) -> Iterator[Any]:
-        with MemoryClient() as db:
+        with MemoryDatabase(isolation="snapshot") as db:
             yield db
 
 
 class TestMemoryAio(TxnBehaviour):
-    """AsyncMemoryClient."""
+    """AsyncMemoryDatabase."""
 
     @pytest.fixture
     def db(self, loop: asyncio.AbstractEventLoop) -> Any:
-        return AsSync(AsyncMemoryClient(), loop)
+        return AsSync(AsyncMemoryDatabase(isolation="snapshot"), loop)
 
 
 @pytest.mark.process
 class TestCluster(TxnBehaviour):
-    """flaredb.Client."""
+    """flaredb.Database."""
 
     @pytest.fixture
     def db(self, shared_cluster: Cluster) -> Iterator[Any]:
-        with shared_cluster.connect() as db:
+        with flaredb.open(shared_cluster.url, isolation="snapshot") as db:
             yield emptied(db)
 
 
 @pytest.mark.process
 @pytest.mark.thorough
 class TestClusterAio(TxnBehaviour):
-    """flaredb.aio.Client."""
+    """flaredb.aio.Database."""
 
     @pytest.fixture
     def db(self, shared_cluster: Cluster, loop: asyncio.AbstractEventLoop) -> Iterator[Any]:
-        client = shared_cluster.aio_connect()
+        client = aio.open(shared_cluster.url, isolation="snapshot")
         yield emptied(AsSync(client, loop))
         loop.run_until_complete(client.close())
 
@@ -63,7 +65,7 @@ class TestClusterAio(TxnBehaviour):
 @pytest.mark.process
 async def test_a_cancelled_commit_goes_on(shared_cluster: Cluster) -> None:
     """Otherwise its locks would be in everybody's way until they expire."""
-    async with shared_cluster.aio_connect() as db:
+    async with aio.open(shared_cluster.url, isolation="snapshot") as db:
         await db.ping()
         for delay_ms in range(5):
             txn = db.transaction()

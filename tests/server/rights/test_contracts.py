@@ -40,8 +40,8 @@ class TestTransactions(TxnBehaviour):
 
     @pytest.fixture
     def db(self, url):
-        with flaredb.connect(url, timeout=HANG_S) as client:
-            yield test_txn_behaviour.emptied(client.view(self.prefix))
+        with flaredb.open(url, isolation="snapshot", timeout=HANG_S) as db:
+            yield test_txn_behaviour.emptied(db.view(self.prefix))
 
 
 def test_a_scan_over_regions_whose_limit_ends_inside_the_grant(url):

@@ -10,12 +10,12 @@ from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.results import RangeChecksum
 from flaredb.client.raw.aio_watch import AsyncWatch
-from flaredb.client.txn.aio_begin import AsyncBegin
+from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.views.aio_viewing import Viewing
 
 
-class AsyncCalls(AsyncBegin, AsyncWrites, Viewing):
-    """Raw reads and writes, and the beginning of transactions. Subclasses run the plans.
+class AsyncCalls(AsyncRunner, AsyncWrites, Viewing):
+    """Raw reads and writes. Subclasses run the plans.
 
     Common to all calls: keys and values are bytes or another buffer, not str. ``cf`` is the column family, "default",
     "lock" or "write"; ``timeout`` is the deadline in seconds. Both default to the client's. A ``ttl`` is rounded up to

@@ -142,9 +142,13 @@ class View(TypedWrites[K, V]):
         """As Database.tables, for the tables that ``table`` puts below this view's prefix."""
         from flaredb.client.tables.sync_names import table_names
 
+        return table_names(self._database("tables"), self.prefix, timeout)
+
+    def _database(self, wanted: str) -> Any:
+        """Errors: TypeError, which names what is ``wanted``, for a view of raw data."""
         if client_of(self.raw) is self.raw:
-            raise TypeError("raw data has no tables: use a database from flaredb.open()")
-        return table_names(self.raw, self.prefix, timeout)
+            raise TypeError(f"raw data has no {wanted}: use a database from flaredb.open()")
+        return self.raw
 
     # ------------------------------------------------------------ transactions
 
@@ -152,7 +156,7 @@ class View(TypedWrites[K, V]):
         self, *, pessimistic: bool = False, isolation: Isolation | None = None, timeout: Timeout = None
     ) -> TypedTransaction[K, V]:
         """A transaction for a ``with`` block, seen through this view. Other views can join it with ``within``."""
-        txn = self._calls.transaction(pessimistic=pessimistic, timeout=timeout, **_isolation(isolation))
+        txn = self._database("transactions").transaction(pessimistic=pessimistic, isolation=isolation, timeout=timeout)
         return TypedTransaction(txn, self._coding)
 
     def run_transaction(
@@ -164,13 +168,15 @@ class View(TypedWrites[K, V]):
         timeout: Timeout = None,
     ) -> T:
         """Call ``work`` with a transaction, commit it, and return the result of ``work``. Retries after a conflict."""
-        options = {"pessimistic": pessimistic, "timeout": timeout, **_isolation(isolation)}
-        result: T = self._calls.run_transaction(lambda txn: work(TypedTransaction(txn, self._coding)), **options)
+        db, options = self._database("transactions"), {"pessimistic": pessimistic, "isolation": isolation}
+        result: T = db.run_transaction(
+            lambda txn: work(TypedTransaction(txn, self._coding)), timeout=timeout, **options
+        )
         return result
 
     def snapshot(self, at: datetime | int | None = None, *, timeout: Timeout = None) -> TypedSnapshot[K, V]:
         """A snapshot for a ``with`` block, of the present or of ``at``. Other views can use it with ``within``."""
-        return TypedSnapshot(self.raw.snapshot(at, timeout=timeout), self._coding)
+        return TypedSnapshot(self._database("snapshots").snapshot(at, timeout=timeout), self._coding)
 
     @overload
     def within(self, txn: Transaction | TypedTransaction[Any, Any]) -> TypedTransaction[K, V]: ...
@@ -185,14 +191,9 @@ class View(TypedWrites[K, V]):
         """
         from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 
-        found = joined(self.raw, txn, (Transaction, Snapshot, UncheckedReads))
+        found = joined(self._database("transactions"), txn, (Transaction, Snapshot, UncheckedReads))
         if isinstance(found, UncheckedReads):
             return TypedUnchecked(found, self._coding)
         if isinstance(found, Transaction):
             return TypedTransaction(found, self._coding)
         return TypedSnapshot(found, self._coding)
-
-
-def _isolation(chosen: Isolation | None) -> dict[str, Any]:
-    """The argument, if it is given: only a database has it."""
-    return {} if chosen is None else {"isolation": chosen}

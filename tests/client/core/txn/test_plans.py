@@ -13,7 +13,7 @@ from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AskTxnStore, Plan
 from flaredb.errors import ClosedError, ConflictError, DeadlockError, LockTimeoutError, UndeterminedError
 from flaredb.model.outcomes import Cause, NotSent, Refusal, ResponseLost
-from flaredb.testing import AsyncMemoryClient, MemoryClient
+from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn.commands import Commit, PessimisticLock, PessimisticRollback, Prewrite
 from tests.patience import HANG_S
@@ -35,7 +35,7 @@ class Interrupted(MemoryStore):
 @pytest.mark.thorough
 def test_writes_that_depend_on_no_read_are_tried_again_after_a_conflict() -> None:
     store = Interrupted()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     left = 3
 
     def interfere(command: Any) -> None:
@@ -57,7 +57,7 @@ def test_writes_that_depend_on_no_read_are_tried_again_after_a_conflict() -> Non
 @pytest.mark.thorough
 def test_run_transaction_repeats_its_work_until_it_succeeds() -> None:
     store = MemoryStore()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     tries = []
 
     def work(txn: Any) -> int:
@@ -86,20 +86,20 @@ def test_a_call_that_is_interrupted_leaves_no_lock(end: str, notices: bool) -> N
     Interrupted at the wrong moment, the call goes on although the transaction has ended.
     """
     store = Interrupted()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     txn = db.transaction(pessimistic=True)
     txn.put(b"first", b"1")
     call, outcome, is_asked = txn._operations.put(b"k", b"v"), None, False
     while not is_asked:
         step = call.send(outcome)
-        outcome = store._outcome(db._core, step)
+        outcome = store._outcome(db._client._core, step)
         is_asked = isinstance(step, AskTxnStore) and isinstance(step.command, PessimisticLock)
     if notices:
         call.close()
     getattr(txn, end)()
     if not notices:
         with pytest.raises(ClosedError):
-            store.run(db._core, _rest(call, outcome), lambda: None)
+            store.run(db._client._core, _rest(call, outcome), lambda: None)
     with other.transaction(pessimistic=True, timeout=0.5) as next_one:
         assert next_one.get_for_update(b"k") is None
         assert next_one.get_for_update(b"first") == (b"1" if end == "commit" else None)
@@ -108,13 +108,13 @@ def test_a_call_that_is_interrupted_leaves_no_lock(end: str, notices: bool) -> N
 def test_a_commit_keeps_the_locks_that_an_interrupted_call_had_taken() -> None:
     """Another transaction could take them before the commit has written its own."""
     store = Interrupted()
-    db = MemoryClient(store)
+    db = MemoryDatabase(store, isolation="snapshot")
     txn = db.transaction(pessimistic=True)
     call, outcome, asked = txn._operations.lock([b"a", b"b"]), None, 0
     while asked < 2:
         step = call.send(outcome)
         asked += isinstance(step, AskTxnStore) and isinstance(step.command, PessimisticLock)
-        outcome = store._outcome(db._core, step) if asked < 2 else None
+        outcome = store._outcome(db._client._core, step) if asked < 2 else None
     call.close()
     released: list[bytes] = []
     store.before = lambda command: released.extend(command.keys) if isinstance(command, PessimisticRollback) else None
@@ -141,15 +141,15 @@ def test_a_commit_of_run_transaction_has_all_of_its_time() -> None:
         return None
 
     store.before = refuse
-    MemoryClient(store, options=ClientOptions(timeout_ms=100)).run_transaction(
+    MemoryDatabase(store, isolation="snapshot", options=ClientOptions(timeout_ms=100)).run_transaction(
         lambda txn: txn.put(b"k", b"v"), timeout=HANG_S
     )
-    with MemoryClient(store).snapshot() as snap:
+    with MemoryDatabase(store, isolation="snapshot").snapshot() as snap:
         assert snap.get(b"k") == b"v"
 
 
 async def test_run_transaction_of_asyncio() -> None:
-    async with AsyncMemoryClient() as db:
+    async with AsyncMemoryDatabase() as db:
 
         async def work(txn: Any) -> bytes | None:
             before: bytes | None = await txn.get(b"k")
@@ -166,7 +166,7 @@ async def test_run_transaction_of_asyncio() -> None:
 def test_a_commit_without_an_answer_is_undetermined(lost: type, failure: object) -> None:
     store = Interrupted()
     phases = ClientOptions(one_phase_commit=lost is Prewrite, async_commit=lost is Prewrite)
-    db = MemoryClient(store, options=phases)
+    db = MemoryDatabase(store, isolation="snapshot", options=phases)
     with db.transaction() as txn:
         txn.put(b"k", b"1")
     store.before = lambda command: failure if isinstance(command, lost) else None
@@ -177,7 +177,7 @@ def test_a_commit_without_an_answer_is_undetermined(lost: type, failure: object)
 
 def test_a_lock_is_named_although_the_last_request_had_no_answer() -> None:
     store = Interrupted()
-    db = MemoryClient(store)
+    db = MemoryDatabase(store, isolation="snapshot")
     asked: list[object] = []
 
     def lose_all_but_the_first(command: object) -> object:
@@ -197,7 +197,7 @@ def test_a_lock_is_named_although_the_last_request_had_no_answer() -> None:
 
 def test_of_two_that_wait_for_each_other_one_gives_up() -> None:
     store = MemoryStore()
-    db = MemoryClient(store)
+    db = MemoryDatabase(store, isolation="snapshot")
     both_hold = threading.Barrier(2, timeout=HANG_S)
     errors: list[Exception] = []
 

@@ -10,7 +10,7 @@ from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_ranges import NO_RANGES, holds
 from flaredb.errors import ConflictError, KeyExistsError, TransactionTooLargeError, UndeterminedError
 from flaredb.model.outcomes import ResponseLost
-from flaredb.testing import MemoryClient, MemoryDatabase
+from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn.commands import (
     Commit,
@@ -203,7 +203,7 @@ def test_a_client_dies_at_any_step(pessimistic):
         clock = Clock()
         db = MemoryDatabase(MemoryStore(clock))
         db.put_many(ROWS)
-        client = MemoryClient(db.store)
+        client = MemoryDatabase(db.store, isolation="snapshot")
         txn = client.transaction(pessimistic=pessimistic)
         txn.delete_range(prefix=b"r/")
         txn.put_many({b"r/05": b"new", b"z": b"new"})

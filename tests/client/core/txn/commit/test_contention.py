@@ -8,7 +8,7 @@ import pytest
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.errors import ConflictError, LockTimeoutError
-from flaredb.testing import MemoryClient
+from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn.commands import BatchRollback, CheckTxnStatus, Mutation, Op, PessimisticLock, Prewrite, ScanLock
 from tests.client.core.txn.test_plans import Interrupted
@@ -17,7 +17,7 @@ APART = ClientOptions(batch_keys_max=1)
 """Each key has a request of its own, as if it were in another region."""
 
 
-def overwrite(db: MemoryClient, key: bytes) -> bool:
+def overwrite(db: MemoryDatabase, key: bytes) -> bool:
     """Another transaction changes the key, unless it is locked."""
     try:
         with db.transaction(timeout=0.01) as txn:
@@ -39,7 +39,7 @@ def long_retry_locks(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("pessimistic", [False, True])
 def test_a_transaction_that_keeps_losing_takes_retry_locks(pessimistic: bool) -> None:
     store = MemoryStore()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     overtaken = []
 
     def work(txn: Any) -> None:
@@ -55,7 +55,7 @@ def test_a_transaction_that_keeps_losing_takes_retry_locks(pessimistic: bool) ->
 
 def test_a_retry_lock_on_one_key_loses_no_update_of_another() -> None:
     store = MemoryStore()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     victims = [b"a", b"a", b"b"]
 
     def work(txn: Any) -> None:
@@ -72,7 +72,7 @@ def test_a_retry_lock_on_one_key_loses_no_update_of_another() -> None:
 
 def test_retry_locks_are_also_on_the_keys_that_each_attempt_writes() -> None:
     store = MemoryStore()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     overtaken: list[bool] = []
 
     def work(txn: Any) -> None:
@@ -88,7 +88,7 @@ def test_retry_locks_are_also_on_the_keys_that_each_attempt_writes() -> None:
 
 def test_writes_that_depend_on_no_read_take_retry_locks() -> None:
     store = Interrupted()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     overtaken = []
 
     def interfere(command: Any) -> None:
@@ -106,8 +106,8 @@ def test_writes_that_depend_on_no_read_take_retry_locks() -> None:
 @pytest.mark.parametrize("holder", ["younger", "pessimistic"])
 def test_a_transaction_with_prewritten_keys_gives_way(holder: str) -> None:
     store = MemoryStore()
-    db = MemoryClient(store, options=APART)
-    other = MemoryClient(store).transaction(pessimistic=True)
+    db = MemoryDatabase(store, isolation="snapshot", options=APART)
+    other = MemoryDatabase(store, isolation="snapshot").transaction(pessimistic=True)
     if holder == "pessimistic":
         other.lock(b"b")
     txn = db.transaction()
@@ -130,13 +130,13 @@ def test_a_reader_goes_on_when_a_lock_goes_whose_primary_was_never_locked() -> N
             store._txns.answer(BatchRollback([b"b"], ts))
 
     store.before = roll_back
-    assert MemoryClient(store).snapshot().get(b"b") is None
+    assert MemoryDatabase(store, isolation="snapshot").snapshot().get(b"b") is None
 
 
 @pytest.mark.parametrize("keys", [[b"c"], [b"a", b"b", b"c", b"d"]])
 def test_a_pessimistic_waiter_gets_the_holders_value_without_starting_over(keys: list[bytes]) -> None:
     store = Interrupted()
-    db, other = MemoryClient(store), MemoryClient(store)
+    db, other = MemoryDatabase(store, isolation="snapshot"), MemoryDatabase(store, isolation="snapshot")
     asked = []
 
     def overtake(command: Any) -> None:

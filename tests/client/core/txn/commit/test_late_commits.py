@@ -6,7 +6,7 @@ import pytest
 
 from flaredb.client.core.limits import ClientOptions
 from flaredb.model.outcomes import NotSent, ResponseLost
-from flaredb.testing import MemoryClient, MemoryDatabase
+from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory_txn import MemoryTransactions
 from flaredb.txn.commands import Commit, PessimisticLock, Prewrite
 from flaredb.txn.times import physical_ms
@@ -111,7 +111,7 @@ def test_a_delay_that_is_small_beside_the_ttl_costs_nothing(commit):
 
 def test_readers_that_push_a_slow_commit_do_not_keep_it_from_ending():
     rig = Rig(COMMITS["two phases"], 0, None)
-    reader, commits = MemoryClient(rig.store), []
+    reader, commits = MemoryDatabase(rig.store), []
 
     def slow_and_read(command):
         if isinstance(command, Prewrite):

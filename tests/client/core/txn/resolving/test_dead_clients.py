@@ -11,6 +11,7 @@ import pytest
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.steps import AnyOf, AskPd, AskStore, AskTimestamp, AskTxnStore, Background, Plan, Together
 from flaredb.client.txn.upkeep import finish_old_locks
+from flaredb.client.views.joining import client_of
 from flaredb.model.modify import Action
 from flaredb.testing import AsyncMemoryClient, MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
@@ -33,7 +34,7 @@ class Dies(Exception):
     """The client is gone."""
 
 
-def run_until(client: MemoryClient, plan: Plan, steps: int) -> int:
+def run_until(client: MemoryClient | MemoryDatabase, plan: Plan, steps: int) -> int:
     """Run a plan for ``steps`` requests to servers, then let the client die. Returns how many steps are left."""
     outcome: Any = None
     while True:
@@ -58,7 +59,7 @@ def run_until(client: MemoryClient, plan: Plan, steps: int) -> int:
             assert isinstance(step, AskStore | AskPd | AskTimestamp)
             if not steps:
                 raise Dies
-            outcome = client.store._outcome(client._core, step)
+            outcome = client.store._outcome(client_of(client)._core, step)
             steps -= 1
 
 
@@ -71,10 +72,10 @@ def test_a_client_dies_at_any_step(options: ClientOptions, pessimistic: bool, th
     for steps in range(40):
         clock = Clock()
         store = MemoryStore(clock)
-        other = MemoryClient(store)
+        other = MemoryDatabase(store, isolation="snapshot")
         with other.transaction() as txn:
             txn.put_many(dict.fromkeys(KEYS, b"old"))
-        dying = MemoryClient(store, options=options)
+        dying = MemoryDatabase(store, isolation="snapshot", options=options)
         txn = dying.transaction(pessimistic=pessimistic)
         try:
             left = run_until(dying, txn._operations.put_many(dict.fromkeys(KEYS, b"new")), steps)
@@ -121,7 +122,7 @@ def test_the_locks_of_a_large_dead_transaction_are_removed_together(pessimistic:
 
     store = Listening(clock)
     values = {b"%04d" % number: b"new" for number in range(1_000)}
-    dying = MemoryClient(store, options=ClientOptions(one_phase_commit=False))
+    dying = MemoryDatabase(store, isolation="snapshot", options=ClientOptions(one_phase_commit=False))
     txn = dying.transaction(pessimistic=pessimistic)
     txn.put_many(values)
     if not pessimistic:
@@ -129,7 +130,7 @@ def test_the_locks_of_a_large_dead_transaction_are_removed_together(pessimistic:
             run_until(dying, txn._operations.commit(), 3)
     clock.ahead_s += 60
     commands.clear()
-    with MemoryClient(store).transaction() as writer:
+    with MemoryDatabase(store, isolation="snapshot").transaction() as writer:
         writer.put_many(values)
     assert any(isinstance(command, ResolveLock | PessimisticRollback) for command in commands)
     assert len(commands) < 30
