@@ -35,6 +35,12 @@ def test_a_view_lacks_no_call(kind):
     db = kind()
     view = db.view("v/", "json")
     assert not calls_of(db) - calls_of(view)
+
+
+@pytest.mark.parametrize("kind", [MemoryDatabase, AsyncMemoryDatabase])
+def test_the_transactions_and_snapshots_of_a_view_lack_no_call(kind):
+    db = kind()
+    view = db.view("v/", "json")
     assert not calls_of(db.transaction()) - calls_of(view.transaction())
     assert not calls_of(db.snapshot()) - calls_of(view.snapshot())
 

@@ -95,7 +95,7 @@ async def export(
 async def _timed(call: Call, bounds: Bounds, limit: int | None) -> AsyncIterator[AsyncIterator[_Timed]]:
     """The pairs of a range with their expiry, which only a snapshot's scan returns by itself."""
     if call.uses_database and not call.is_in_transaction:
-        async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
+        async with call.database.snapshot(timeout=call.timeout_s) as snapshot:
             rows = snapshot.scan_with_expiry(**bounds, limit=limit)
             yield ((key, value, None if at_s is None else round(at_s * 1000)) async for key, value, at_s in rows)
         return

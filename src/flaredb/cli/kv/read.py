@@ -122,7 +122,7 @@ async def _count_transactional(call: Call, bounds: Bounds) -> int:
     """The timeout of a snapshot limits only the time without progress."""
     if call.is_in_transaction:
         return int(await call.db.count(**bounds, timeout=call.timeout_s))
-    async with call.db.snapshot(timeout=call.timeout_s) as snapshot:
+    async with call.database.snapshot(timeout=call.timeout_s) as snapshot:
         return int(await snapshot.count(**bounds))
 
 
