@@ -50,7 +50,7 @@ def test_the_faces_have_the_same_calls_with_the_same_signatures() -> None:
         hints, other_hints = inspect.get_annotations(call), inspect.get_annotations(other)
         assert {key: without_waiting(hint) for key, hint in other_hints.items()} == hints, name
         assert inspect.getdoc(call) == inspect.getdoc(other), name
-        assert name in ("scan", "snapshot", "transaction", "view") or inspect.iscoroutinefunction(other)
+        assert name in ("scan", "view") or inspect.iscoroutinefunction(other)
         assert not inspect.iscoroutinefunction(call)
 
 
