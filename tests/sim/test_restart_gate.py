@@ -12,13 +12,14 @@ from flaredb.sim.world import Violation
 from flaredb.status import gather, promise
 from flaredb.status.facts import Reach
 from flaredb.wire.http2 import Status
+from flaredb.wire.roll_call import Report
 
 pytestmark = pytest.mark.thorough
 
 REGION_OF, CHECK_HEALTH = gather.region_of, gather.check_health
 UNSERVED, FALSE_ALARM = "a client is not served", "flaredb status (still )?fails"
 OVERLOOKED = f"{UNSERVED}|flaredb status overlooks"
-FAILURE_OF, MEMBER_TARGETS = addresses.failure_of, plan.member_targets
+FAILURE_OF, CALL, MEMBER_TARGETS = addresses.failure_of, leader.RollCaller.call, plan.member_targets
 
 
 async def nothing_fails(*_):
@@ -29,6 +30,11 @@ def refusal_passes(target, error):
     return None if error.code is Status.UNIMPLEMENTED or error.is_denied else FAILURE_OF(target, error)
 
 
+async def refusal_reports(caller, **options):
+    outcomes = await CALL(caller, **options)
+    return [at if at.failure or at.report else at._replace(report=Report(has_proof=True)) for at in outcomes]
+
+
 def by_own_view(pd):
     facts = CHECK_HEALTH(pd)[0]
     stores = (replace(at, reach=Reach.GONE) if at.address in facts.untried_addresses else at for at in facts.stores)
@@ -36,7 +42,11 @@ def by_own_view(pd):
 
 
 NO_WITNESS = (service, "try_address", nothing_fails)
-REFUSALS_PASS = [(module, "failure_of", refusal_passes) for module in (addresses, leader)]
+REFUSALS_PASS = (
+    (addresses, "failure_of", refusal_passes),
+    (leader, "failure_of", refusal_passes),
+    (leader.RollCaller, "call", refusal_reports),
+)
 BUGS = {
     "a cut between followers is discarded": (
         "store_cut",
