@@ -84,10 +84,10 @@ def test_a_call_is_a_span_of_the_caller(cluster: Cluster, traces: Traces) -> Non
 
         assert [key for key, _ in db.scan()] == [b"a", b"b", b"z"]
         assert set(traces.take_names()) == {"scan"}
-        with db.transaction() as txn:
+        with flaredb.Database(db).transaction() as txn:
             txn.put(b"t", b"1")
         assert traces.take_names() == ["put", "commit", "transaction"]
-        with db.snapshot() as snapshot:
+        with flaredb.Database(db).snapshot() as snapshot:
             snapshot.get(b"t")
         assert traces.take_names() == ["open_snapshot", "get", "close_snapshot"]
         assert db.watch(prefix=b"w").next(timeout=0.1) is None

@@ -25,7 +25,9 @@ from flaredb.model.exits import EXIT_STATE_CORRUPT
 from flaredb.model.notation import readable_key, shown
 
 _PAIR = [Column("key"), Column("value")]
-family_option = click.option("--cf", type=click.Choice(DATA_CFS), help="column family of raw data  [default: default]")
+family_option = click.option(
+    "--cf", type=click.Choice(DATA_CFS), help="with --data raw: the column family to read  [default: default]"
+)
 
 
 @click.command("get", cls=PrintingCommand)
