@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+from fnmatch import fnmatchcase
 from pkgutil import resolve_name
 
 import pytest
 
+from tests.releases.test_surface import INTENDED
 from tests.tidy.sources import ROOT
 
 
@@ -20,7 +22,7 @@ def test_every_setting_has_a_meaning() -> None:
 def test_the_references_have_what_running_releases_offered():
     pages = {path.stem: path.read_text(encoding="utf-8") for path in (ROOT / "docs" / "reference").glob("*.md")}
     classes = {part.partition("\n")[0]: part for part in pages["python"].split("\n### ")}
-    checked = set()
+    checked, removed = set(), [name for each in INTENDED for name in each.get("names", ())]
     for record in (ROOT / "tests" / "releases" / "recorded").glob("*.json"):
         for name, items in json.loads(record.read_text(encoding="utf-8")).items():
             if found := re.fullmatch(r"metric of \w+ (\w+)", name):
@@ -28,6 +30,8 @@ def test_the_references_have_what_running_releases_offered():
             elif found := re.fullmatch(r"command (flaredb(?: \S+)?) \*", name):
                 assert f"## {found[1]}\n" in pages["commands"]
             elif found := re.fullmatch(r"python (\S+\.(?:Client|Transaction|Queue|Cluster))\.([a-z]\w*)", name):
+                if any(fnmatchcase(name, pattern) for pattern in removed):
+                    continue
                 listed = re.search(rf"(?m)^(\*\*|As in .*)`{found[2]}`", classes[found[1].replace(".aio", "")])
                 assert listed or resolve_name(f"{found[1]}.{found[2]}").__doc__.startswith("Internal:")
             if found:
