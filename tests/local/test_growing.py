@@ -66,7 +66,7 @@ def test_it_grows_to_three_machines_and_a_lost_one_is_replaced(tmp_path):
         shutil.rmtree(shop)
         with flaredb.open(second, timeout=HANG_S) as db:
             assert db.increment(b"k") == 3
-        remove = ("ctl", "member", "delete", "name", "pd", "--db", str(second))
+        remove = ("ctl", "member", "delete", "name", "pd", "--yes", "--db", str(second))
         assert wait_until(lambda: run(*remove).code == 0, HANG_S)
         read_until(stack.enter_context(running("-m", "flaredb", "node", new)), "Healthy")
         with flaredb.open(new, timeout=HANG_S) as db:

@@ -175,10 +175,12 @@ def test_only_kernels_that_run_together_are_two_machines(before, after, heard, e
     assert machine._stores_by_kernel(listing(before, ()), listing(after, heard), drained) == expected
 
 
-async def test_a_drain_that_does_not_wait_warns_while_pd_knows_the_kernel(monkeypatch):
+async def test_no_drain_begins_that_would_leave_a_store_on_the_machine(monkeypatch):
     stores = [a_store(at)._replace(boot_id=boot_id) for at, boot_id in ((11, "a"), (12, "a"), (21, "a"), (31, "b"))]
     monkeypatch.setattr(Pd, "stores", lambda *_, **__: stores)
     async with serving(machines()) as served:
-        assert "store 21 too" in (await served.done("machine drain h1 --no-wait")).err
+        ran = await served.run("machine drain H1 --no-wait")
+        assert (ran.code, "store 21 too" in ran.err) == (1, True)
+        assert "draining" not in (await served.done("machine")).out
         del stores[2]
         assert not (await served.done("machine drain h1 --no-wait")).err

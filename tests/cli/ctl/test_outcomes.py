@@ -58,7 +58,7 @@ def test_an_interrupted_order_names_the_command_that_shows_its_result(monkeypatc
 
 async def test_a_command_that_loses_pd_while_it_waits_does_not_hide_its_order(monkeypatch):
     monkeypatch.setattr(waiting, "OUTAGE_S", 0)
-    monkeypatch.setattr(Pd, "stores", failing(PdRefused(503, NO_LEADER)))
+    monkeypatch.setattr("flaredb.cli.ctl.machine._replicas_left", failing(PdRefused(503, NO_LEADER)))
     async with serving(machines()) as served:
         ran = await served.run("machine drain h1")
         assert "may have taken effect before that; check with flaredb ctl machine" in ran.err

@@ -209,9 +209,11 @@ async def test_settings_and_schedulers(served: Served) -> None:
     assert (await served.done("why key hex:3030")).out.startswith("Region ")
 
 
-async def test_a_drain_of_the_last_store_of_a_zone_warns_and_goes_on(served: Served) -> None:
+async def test_a_drain_of_the_last_store_of_a_zone_needs_yes(served: Served) -> None:
     for store_id, zone in enumerate("aabc", 1):
         await served.done(f"store label {store_id} zone={zone}")
-    ran = await served.done("store delete 4")
-    assert ran.err == "flaredb: warning: Without store 4, the cluster no longer survives the failure of a zone.\n"
-    assert "Offline" in ran.out
+    ran = await served.run("store delete 4")
+    assert ran.code == 2
+    assert "no longer survives the failure of a zone. To accept that, add --yes" in ran.err
+    assert "Offline" not in (await served.done("store")).out
+    assert "Offline" in (await served.done("store delete 4 --yes")).out

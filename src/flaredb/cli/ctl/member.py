@@ -57,13 +57,14 @@ def add(session: Session, peer_url: str) -> None:
 @member.command("delete")
 @click.argument("kind", type=click.Choice(("name", "id")))
 @click.argument("value", metavar="NAME|ID")
-@click.option("--yes", is_flag=True, help="do not ask, even if the cluster then survives less")
+@click.option("--yes", is_flag=True, help="remove it even if the cluster then survives fewer failures")
 @pass_session
 def delete(session: Session, kind: str, value: str, yes: bool) -> None:
     """Remove a member for good, such as one whose disk is lost. It stops by itself if it runs."""
-    from flaredb.cli.ctl.removals import warn_of_member_removal
+    from flaredb.cli.ctl.removals import confirm_member_removal
 
-    warn_of_member_removal(session.pd, kind, value, yes)
+    if not yes:
+        confirm_member_removal(session.pd, kind, value)
     session.say(session.pd.delete(f"/members/{kind}/{quote(value, safe='')}"))
 
 

@@ -1,4 +1,4 @@
-"""Says what the removal of a store or of a member of PD would cost, before it is ordered."""
+"""Lets the operator confirm the removal of a store or of a member of PD, if it costs redundancy."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from flaredb.cli.terminal import echo
+from flaredb.cli.terminal import visible
 from flaredb.model.labels import HOST_LABEL
 from flaredb.status.facts import ClusterFacts, StoreFacts
 from flaredb.status.failure_domains import store_domain
@@ -16,38 +16,38 @@ from flaredb.status.verdict import gone_stores
 from flaredb.status.zones import drain_warnings, member_removal_warning
 
 
-def warn_of_drain(pd: Pd, store_id: int, yes: bool) -> None:
-    """Warn if the cluster would survive less without the store. Errors: click.Abort if a person then says no."""
+def confirm_drain(pd: Pd, store_id: int) -> None:
+    """Ask if the cluster would survive less without the store. Errors: Abort; UsageError without a terminal."""
     stores = _stores(pd)
     places = {(store.zone, store_domain(store, HOST_LABEL)) for store in stores}
-    if len(places) > 1 and any(store.id == store_id for store in stores) and (regions := pd.regions()):
+    if len(places) > 1 and any(store.id == store_id for store in stores):
         replication = pd.replication()
         facts = ClusterFacts(
             stores,
-            tuple(map(region_of, regions)),
+            tuple(map(region_of, pd.regions())),
             replicas_wanted=replication.replicas,
             location_labels=replication.location_labels,
             leader_zones=pd.schedule().leader_zones,
         )
-        _warn(drain_warnings(facts, gone_stores(stores)).get(store_id, ""), "Drain it?", yes)
+        _confirm(drain_warnings(facts, gone_stores(stores)).get(store_id, ""), "Drain it?")
 
 
-def warn_of_member_removal(pd: Pd, kind: str, value: str, yes: bool) -> None:
+def confirm_member_removal(pd: Pd, kind: str, value: str) -> None:
     """The same for the member with that name or id."""
     members = pd.health()
     for item in members:
-        if item.name and value == (item.name if kind == "name" else str(item.id)):
+        if item.name and (value == item.name if kind == "name" else value.lstrip("0") == str(item.id)):
             facts = ClusterFacts(_stores(pd), (), pd_members=tuple(map(member_of, members)))
-            _warn(member_removal_warning(facts, item.name), "Remove it?", yes)
+            _confirm(member_removal_warning(facts, item.name), "Remove it?")
 
 
 def _stores(pd: Pd) -> tuple[StoreFacts, ...]:
     return tuple(store_of(item, {}, pd.now_s()) for item in list_stores(pd))
 
 
-def _warn(warning: str, question: str, yes: bool) -> None:
-    """Scripts are not asked."""
-    if warning:
-        echo(f"flaredb: warning: {warning}", err=True)
-        if not yes and sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty():
-            click.confirm(question, abort=True, err=True)
+def _confirm(cost: str, question: str) -> None:
+    if not cost:
+        return
+    if sys.stdin is None or not (sys.stdin.isatty() and sys.stderr.isatty()):
+        raise click.UsageError(f"{cost} To accept that, add --yes")
+    click.confirm(f"{visible(cost)} {question}", abort=True, err=True)

@@ -52,17 +52,18 @@ def check(session: Session, state: str) -> None:
 @store.command("delete")
 @click.argument("words", metavar="ID", nargs=-1, required=True, shell_complete=completion.stores)
 @waiting_options("return when it is a tombstone: all its replicas are elsewhere", DRAIN_TIMEOUT_S)
-@click.option("--yes", is_flag=True, help="do not ask, even if the cluster then survives less")
+@click.option("--yes", is_flag=True, help="remove it even if the cluster then survives fewer failures")
 @pass_session
 def delete(session: Session, words: tuple[str, ...], wait: bool, timeout_s: float, yes: bool) -> None:
     """Drain a store. Its replicas move to others, then it is a tombstone and may be stopped.
 
     ID may be "addr HOST:PORT" too.
     """
-    from flaredb.cli.ctl.removals import warn_of_drain
+    from flaredb.cli.ctl.removals import confirm_drain
 
     store_id = _store_id(session, words)
-    warn_of_drain(session.pd, store_id, yes)
+    if not yes:
+        confirm_drain(session.pd, store_id)
     answer = session.pd.delete(f"/store/{store_id}")
     if not wait:
         session.say(answer)

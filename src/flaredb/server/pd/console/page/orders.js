@@ -42,7 +42,7 @@ export function drain(store) {
       "Until then you can change your mind.",
     ],
     verb: "Drain",
-    command: `flaredb ctl store delete ${store.id}`,
+    command: `flaredb ctl store delete ${store.id}${store.drain_warning ? " --yes" : ""}`,
     act: () => order("DELETE", `/store/${store.id}`),
   });
 }
