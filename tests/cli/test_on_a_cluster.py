@@ -84,7 +84,7 @@ def test_a_watch_prints_changes_and_can_go_on(cluster: Cluster) -> None:
 
 def test_a_shell_tells_of_the_cluster(cluster: Cluster) -> None:
     lines = "put user/1 Ada\nget user/1\nwhere row/1\nregions\nstores\ndelete user/1\n"
-    ran = done(cluster, "shell", "--stop-on-error", stdin=lines).splitlines()
+    ran = done(cluster, "shell", stdin=lines).splitlines()
     assert ran[:2] == ["OK", "Ada"]
     facts = dict(line.split("\t", 1) for line in ran[2:7])
     assert facts["region"].endswith("[-inf, b'row/5')")

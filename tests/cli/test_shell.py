@@ -69,9 +69,9 @@ def test_lines_from_standard_input(rig: Rig) -> None:
     assert rig.addresses == ["127.0.0.1:2379"]
 
 
-def test_a_line_that_fails_is_named_and_the_rest_goes_on(rig: Rig) -> None:
+def test_a_line_that_fails_is_named_and_the_rest_goes_on_if_asked(rig: Rig) -> None:
     rig.stdin(b"gett a\nput a 1\nget hex:0\nget 'a\n")
-    ran = run("shell")
+    ran = run("shell", "--keep-going")
     assert (ran.code, ran.out) == (1, "OK\n")
     first, second, third = ran.err.splitlines()
     assert first == 'flaredb: line 1: "gett" is not known here: did you mean get?; see help'
@@ -79,23 +79,23 @@ def test_a_line_that_fails_is_named_and_the_rest_goes_on(rig: Rig) -> None:
     assert third.startswith("flaredb: line 4: 'a begins with a quote")
 
 
-def test_stop_on_error(rig: Rig) -> None:
-    rig.stdin(b"get nothing\ncas a 0 1\nput a 1 --ttl 5 --cf lock --data raw\nput b 2\n")
-    ran = run("shell", "--stop-on-error")
+def test_a_script_stops_at_a_failed_line(rig: Rig) -> None:
+    rig.stdin(b"get nothing\nttl a\nput a 1 --ttl 5 --cf lock --data raw\nput b 2\n")
+    ran = run("shell")
     assert (ran.code, ran.out) == (1, "")
     assert ran.err.splitlines()[:2] == [
         "flaredb: nothing has no value",
-        "flaredb: a has no value; nothing was written",
+        "flaredb: a has no value",
     ]
     assert list(rig.db) == []
     rig.stdin(b"get\nput b 2\n")
-    assert run("shell", "--stop-on-error").code == 2
+    assert run("shell").code == 2
 
 
 @pytest.mark.parametrize("line", ["put k -", "import -"])
 def test_no_line_swallows_those_after_it(line: str, rig: Rig) -> None:
     rig.stdin(f"{line}\nput a 1\n".encode())
-    ran = run("shell")
+    ran = run("shell", "--keep-going")
     assert (ran.code, ran.out, ran.err.count("\n")) == (1, "OK\n", 1)
     assert "b'-' is a dash" in ran.err
     assert dict(rig.db.scan()) == {b"a": b"1"}
@@ -110,7 +110,7 @@ def test_options_of_a_line_end_with_it(rig: Rig) -> None:
     rig.db.put(b"a", b"1")
     assert run("shell", "-o", "tsv", "-e", "get a -o jsonl", "-e", "get a").out.splitlines()[1] == "1"
     ran = run("shell", "-e", "get a --pd 127.0.0.1:1")
-    assert ran.code == 1
+    assert ran.code == 2
     assert "stays with its cluster" in ran.err
 
 
@@ -118,7 +118,7 @@ def test_help(rig: Rig) -> None:
     out = run("shell", "-e", "help", "-e", "help scan").out
     for words in ("  where ", "  cas ", "b64:YQA=", "Usage: scan [OPTIONS]", "--reverse"):
         assert words in out
-    assert run("shell", "-e", "help nonsense").code == 1
+    assert run("shell", "-e", "help nonsense").code == 2
 
 
 def route(region_id: int, start: bytes, end: bytes, leader: int | None) -> RegionRoute:

@@ -24,13 +24,13 @@ def test_a_transaction_in_the_shell(rig: Rig) -> None:
     ran = run("shell", *(word for line in lines for word in ("-e", line)))
     assert (ran.code, ran.out) == (0, "OK\nOK\nOK\n1\nOK\nOK\nOK\nOK\n3\n")
     assert "a has no value" in ran.err
-    assert run("shell", "-e", "begin", "-e", "put a 4").code == 0
+    assert run("shell", "-e", "begin", "-e", "put a 4").code == 1
     assert rig.done("get", "a") == "3\n", "a transaction that is not committed leaves nothing"
 
 
 def test_mistakes_in_the_shell(rig: Rig) -> None:
     assert "write begin first" in run("shell", "-e", "commit").err
-    ran = run("shell", "-e", "begin --pessimistic", "-e", "begin", "-e", "watch", "-e", "put a 1", "-e", "commit")
+    ran = run("shell", "--keep-going", "-e", "begin --pessimistic", "-e", "begin", "-e", "watch", "-e", "commit")
     assert "has begun already" in ran.err
     assert "commit it or roll it back" in ran.err
 
@@ -43,7 +43,7 @@ def test_raw_data_has_no_transactions(rig: Rig) -> None:
 
 def test_nothing_is_committed_after_a_failed_line(rig: Rig) -> None:
     rig.stdin(b"begin\nput q 1\nbad command\nanother\nput r 2\ncommit\nbegin\nget none\nput s 3\ncommit\n")
-    ran = run("shell")
+    ran = run("shell", "--keep-going")
     assert (ran.code, ran.out) == (1, "OK\n" * 6)
     _, note, _, refusal, absent = ran.err.splitlines()
     assert note == "flaredb: this transaction can only be rolled back now, because a line in it failed"

@@ -68,4 +68,4 @@ def test_people_see_a_table_and_scripts_its_stored_key(rig) -> None:
     rig.done("put", stored, "x")
     assert described in rig.kv("scan", "-o", "table").out
     assert f"{stored}\tx" in rig.kv("scan", "-o", "tsv").out
-    assert "is taken as text" in rig.kv("get", described).err
+    assert "only describes a key" in rig.kv("get", described).err

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from flaredb.cli.grammar import RootCommand, Session, is_directory, pass_session
+from flaredb.cli.grammar import RootCommand, Session, is_directory, name_database, pass_session
 from flaredb.cli.signals import Interrupted, StopSignals
-from flaredb.cli.terminal import echo, warn
+from flaredb.cli.terminal import echo
 
 if TYPE_CHECKING:
     from flaredb.client.directory.use import Directory
@@ -28,11 +28,9 @@ def console(session: Session, database: str | None, port: int | None) -> None:
     import asyncio
 
     from flaredb.cli import directories
-    from flaredb.client.directory.naming import path_of
 
     if database is not None:
-        is_path = path_of(database, warn=warn) is not None
-        session.urls = f"./{database}" if is_path and not is_directory(database) else database
+        name_database(click.get_current_context(), database)
     try:
         with StopSignals():
             directory = directories.served(session.location) if is_directory(session.location) else None

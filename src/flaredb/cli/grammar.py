@@ -18,7 +18,6 @@ from click.core import ParameterSource
 
 from flaredb.cli.lazy import HintingGroup, LazyCommands, location_hint
 from flaredb.cli.output import FORMS, Facts, Table, show
-from flaredb.cli.terminal import warn
 from flaredb.model.errors import ConfigError, FlareDBError
 
 if TYPE_CHECKING:
@@ -145,20 +144,21 @@ def _close_directories() -> None:
         directories.close_all()
 
 
-def _set_database(context: click.Context, _option: click.Parameter, value: str | None) -> None:
-    if value is None:
-        return
+def name_database(context: click.Context, value: str) -> None:
+    """Use the database that a word names, as ``flaredb.open`` reads it. Errors: UsageError, ConfigError."""
     from flaredb.client.directory.naming import path_of
 
-    _note_location_option(context, "--db", value)
-    is_path = path_of(value, warn=warn) is not None
-    _set_location(context, f"./{value}" if is_path and not is_directory(value) else value, is_database=True)
+    is_path = path_of(value) is not None
+    _name_location(context, f"./{value}" if is_path and not is_directory(value) else value, is_database=True)
 
 
-def _note_location_option(context: click.Context, option: str, value: str) -> None:
-    """Warn if --pd and --db are both given: the later one wins."""
-    if (earlier := context.meta.setdefault("flaredb.location", option)) != option and not context.resilient_parsing:
-        warn(f"{earlier} is ignored, because {option} {value} follows it: leave one of them out")
+def _name_location(context: click.Context, location: str, is_database: bool) -> None:
+    """Errors: UsageError if the command line has named another one."""
+    named = context.meta.setdefault("flaredb.locations", {})
+    named[location] = is_database or named.get(location, False)
+    if len(named) > 1:
+        raise click.UsageError("the command names two locations with --db or --pd: leave one out")
+    _set_location(context, location, named[location])
 
 
 def _set_location(context: click.Context, location: str, is_database: bool) -> None:
@@ -168,15 +168,20 @@ def _set_location(context: click.Context, location: str, is_database: bool) -> N
         context.find_root().call_on_close(_close_directories)
 
 
-def _set_urls(context: click.Context, option: click.Parameter, value: str | None) -> None:
-    session = context.ensure_object(Session)
+def _set_database(context: click.Context, _option: click.Parameter, values: tuple[str, ...]) -> None:
+    for value in values:
+        name_database(context, value)
+
+
+def _set_urls(context: click.Context, option: click.Parameter, values: tuple[str, ...]) -> None:
     is_from_environment = context.get_parameter_source(option.name or "") is ParameterSource.ENVIRONMENT
-    if value == "" and not context.resilient_parsing:
-        warn("--pd is empty, so a default cluster is used: name an address, or leave --pd out")
-    elif value and not is_from_environment:
-        _note_location_option(context, "--pd", value)
-    if value and not (is_from_environment and session.urls):  # given before the command, as in flaredb --pd X status
-        _set_location(context, value, is_directory(value))
+    for value in values:
+        if not value:
+            raise click.UsageError("--pd is empty: name an address, or leave --pd out")
+        if not is_from_environment:
+            _name_location(context, value, is_directory(value))
+        elif not context.ensure_object(Session).urls:  # or it was given before the command: flaredb --pd X status
+            _set_location(context, value, is_directory(value))
 
 
 def _set_form(context: click.Context, _option: click.Parameter, value: str | None) -> None:
@@ -213,9 +218,17 @@ _CERTIFICATE_OPTIONS = {
 _OPTIONS_WITH_VALUE = ("-u", "--pd", "--url", "--db", "--data", "-o", "--output", "--cacert", "--ca", "--cert", "--key")
 
 
+class _Unsplit(click.types.StringParamType):
+    """Text that is one value in an environment variable, also if it has spaces."""
+
+    envvar_list_splitter = "\0"
+
+
 def _url_option(is_root: bool) -> click.Option:
     return click.Option(
         ["-u", "--pd", "--url"],
+        type=_Unsplit(),
+        multiple=True,  # or the last one would win
         metavar="URL",
         envvar=ENVIRONMENT if is_root else None,
         expose_value=False,
@@ -228,6 +241,7 @@ def _url_option(is_root: bool) -> click.Option:
 def _database_option(is_root: bool) -> click.Option:
     return click.Option(
         ["--db"],
+        multiple=True,
         metavar="PATH|URL",
         expose_value=False,
         callback=_set_database,

@@ -13,7 +13,6 @@ from typing import Any
 import click
 
 from flaredb.cli.output import chosen
-from flaredb.cli.terminal import echo
 from flaredb.model.keys import format_bounds, format_key, format_range, is_tuple_key, parse_key, parse_key_list
 from flaredb.model.notation import MARKS, is_description, readable_key, readable_range, shown_key
 
@@ -75,7 +74,7 @@ class BytesType(click.ParamType):  # type: ignore[type-arg]
             return value
         if self.name == "key" and is_description(value) and not value.startswith(MARKS):
             advice = "-o tsv prints keys as commands read them, and flaredb table finds rows by their values"
-            echo(f'flaredb: warning: "{value}" is taken as text, not as the key that it describes; {advice}', err=True)
+            self.fail(f'"{value}" only describes a key: {advice}. Write such a text as b"..."', param, context)
         try:
             return parse_key_list(value) if self._many else parse_key(value)
         except ValueError as error:

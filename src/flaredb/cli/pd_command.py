@@ -59,6 +59,9 @@ def pd(context: click.Context, /, config: Path | None, **flags: Any) -> int:
     """Run one placement driver (PD) until SIGTERM."""
     if context.invoked_subcommand is not None:
         return 0
+    for flag in ("join", "initial-cluster", "data-dir"):
+        if flags[flag.replace("-", "_")] == "":  # usually a variable that was not set
+            raise click.UsageError(f"--{flag} is empty, which could start a new cluster: give a value, or leave it out")
     from flaredb.cli.flags import labels, tables_of
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server

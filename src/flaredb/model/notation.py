@@ -88,7 +88,7 @@ def shown_key(key: bytes) -> str:
     """As ``shown``, but a key that looks like a prefix and a tuple is shown as such: b'issues/'+('web', 10)."""
     text = shown(key)
     if not text.startswith(MARKS):
-        return text
+        return format_key(key) if is_description(text) else text
     from flaredb.tuple_notation import format_tuple_key  # here, because it takes milliseconds to load
 
     return format_tuple_key(key) or text

@@ -10,7 +10,7 @@ from flaredb.model.pd_errors import NO_LEADER, OUTCOME_UNKNOWN
 from flaredb.server.pd.loop import LeadershipLost
 from flaredb.server.pd.pages.stores import StorePages
 from flaredb.status import pd_http
-from flaredb.status.pd_http import Pd, PdRefused
+from flaredb.status.pd_http import PdRefused
 from tests.cli.ctl.test_with_core import serving
 from tests.cli.rig import run
 from tests.pd.test_machines import machines

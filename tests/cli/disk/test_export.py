@@ -50,7 +50,7 @@ def export(tmp_path):
         engine.write(batch)
         engine.close()
         ran = run("disk", "export", str(tmp_path / "store"), "-", *options)
-        assert ran.code == 0, ran
+        assert ran.code == bool(ran.err), ran
         return {line["key"]: line["value"] for line in map(json.loads, ran.out.splitlines())}, ran.err
 
     return exported
@@ -111,9 +111,9 @@ def test_undecided_values_go_to_a_second_file(export, tmp_path):
 def test_the_result_says_whether_there_are_doubts(stored, export, tmp_path):
     export([version(b"k"), *stored], *DATABASE)
     words = "disk", "export", str(tmp_path / "store"), str(tmp_path / "k.csv"), "--prefix", "k", "--force", *DATABASE
-    strict, usual = run(*words, "--strict", "-o", "json"), run(*words)
-    assert strict.code == json.loads(strict.out)["doubts"] == len(stored)
-    assert (usual.code, "may be incomplete" in usual.out) == (0, bool(stored))
+    ran = run(*words, "-o", "json")
+    assert ran.code == json.loads(ran.out)["doubts"] == len(stored)
+    assert ("may be incomplete" in run(*words).out) == bool(stored)
 
 
 def test_a_directory_with_both_kinds_is_exported_only_by_choice(export, tmp_path, monkeypatch):

@@ -38,17 +38,17 @@ async def test_so_does_that_of_asyncio():
 
 
 @pytest.mark.parametrize("text", ["db.corp.invalid", "pd-0.pd.svc", "pd1", "pd1:2379/shop", "localhost/shop", "named"])
-def test_a_host_name_warns_before_it_becomes_a_directory(text, tmp_path, monkeypatch):
+def test_a_host_name_does_not_become_a_directory(text, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FLAREDB_URL", "named")
     for module in (flaredb, flaredb.aio):
-        with pytest.raises(flaredb.UsageWarning, match="flaredb://HOST"):
+        with pytest.raises(flaredb.ConfigError, match="flaredb://HOST"):
             module.open(text)
     assert not list(tmp_path.iterdir())
     assert path_of(f"./{text}") == f"./{text}"
 
 
-def test_usual_paths_and_existing_directories_do_not_warn(tmp_path, monkeypatch):
+def test_usual_paths_and_existing_directories_are_paths(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "shop.eu").mkdir()
     for text in ("shop", "shop.db", "my.shop.flaredb", "shop.v2", "data/shop.org", "shop.eu"):

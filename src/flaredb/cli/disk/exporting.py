@@ -42,7 +42,6 @@ NAMED_MAX = 10
 @family_option
 @click.option("--certain-only", is_flag=True, help="leave out the last writes, which may not be committed")
 @click.option("--undecided", metavar="FILE", help="write the values of undecided transactions to this second file")
-@click.option("--strict", is_flag=True, help="exit with status 1 if there are doubts; FILE is still written")
 @pass_session
 def export(
     session: Session,
@@ -54,12 +53,11 @@ def export(
     cf: str | None,
     certain_only: bool,
     undecided: str | None,
-    strict: bool,
 ) -> int:
     """Write the pairs of a range in DIR to a csv or jsonl file, which flaredb kv import reads.
 
     The file has the committed keys, with their expiry times. Standard error names what this directory lacks or cannot
-    decide. If files are damaged, FILE has what is readable, and the exit status is 65.
+    decide. FILE is written all the same, but the exit status is then 1, or 65 if files are damaged.
     """
     family = family_of(session, cf)
     if undecided and family:
@@ -82,14 +80,14 @@ def export(
             pairs = data.write_plain(writer_of(name), family)
         for other in CLIENT_CFS:
             if family and not cf and other != family and data.has_rows(other):
-                _tell(f"not exported: raw keys in the column family {other}; use --cf {other}")
+                data.doubt(f"not exported: raw keys in the column family {other}; use --cf {other}")
         data.tell_unreadable()
     if "-" not in (name, undecided):
         caveat = f"; may be incomplete: see {count(data.doubts, 'doubt')} on standard error" if data.doubts else ""
         session.show({"pairs": pairs, "doubts": data.doubts}, f"exported {pairs:,} pairs{caveat}")
     if data.doubts and (reader.gaps or reader.damage):
         return EXIT_STATE_CORRUPT
-    return EXIT_FAILURE if strict and data.doubts else EXIT_DONE
+    return EXIT_FAILURE if data.doubts else EXIT_DONE
 
 
 class _Data:
@@ -104,21 +102,21 @@ class _Data:
             is_wanted = region is None or self._overlaps(region.start_key, region.end_key)
             if (tail := self._contents.tails.get(replica.region_id)) is None:
                 if is_wanted:
-                    self._doubt(
+                    self.doubt(
                         f"{place}: rows may be missing or old: {replica.damage or 'a snapshot was being installed'}"
                     )
                 continue
             if tail.damage:
-                self._doubt(f"{place}: {tail.damage}")
+                self.doubt(f"{place}: {tail.damage}")
             if changes := _changes(tail.unsure):
                 action = "left out" if is_certain_only else "applied (--certain-only leaves them out)"
-                self._doubt(
+                self.doubt(
                     f"{place}: cannot tell whether the last writes in its log were committed; {action}: {changes}"
                 )
             if changes := _changes(tail.blocked):
-                self._doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
+                self.doubt(f"{place}: writes after an unapplied split or merge in its log are left out: {changes}")
         if gaps := [readable_range(*gap, bound=True) for gap in self._contents.uncovered() if self._overlaps(*gap)]:
-            self._doubt(
+            self.doubt(
                 f"this directory has no complete replica of {_listed(gaps)}: export those keys from another store"
             )
 
@@ -166,9 +164,10 @@ class _Data:
     def tell_unreadable(self) -> None:
         """Name the keys that damaged files have cost."""
         for data, start, end, cause in sorted(set(self._contents.unreadable())):
-            self._doubt(f"{data} rows of {readable_range(start, end)} may be missing or old: {cause}")
+            self.doubt(f"{data} rows of {readable_range(start, end)} may be missing or old: {cause}")
 
-    def _doubt(self, sentence: str) -> None:
+    def doubt(self, sentence: str) -> None:
+        """Report and count what the file may lack."""
         self.doubts += 1
         _tell(sentence)
 

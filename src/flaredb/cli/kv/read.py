@@ -8,7 +8,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Bounds, Call, check_database_only, data_command, range_options
-from flaredb.cli.kv.write_warnings import warn_of_directories
+from flaredb.cli.kv.mistakes import check_no_directory
 from flaredb.cli.notation import KEY, json_key, json_row, key_cell
 from flaredb.cli.output import Column
 from flaredb.cli.terminal import echo
@@ -59,7 +59,7 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
 
 
 def _missing(call: Call, keys: list[bytes]) -> int:
-    warn_of_directories(call, keys)
+    check_no_directory(call, keys)
     return report_missing(keys)
 
 

@@ -11,8 +11,8 @@ from flaredb.cli.exits import EXIT_DONE
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import CommonCommand
 from flaredb.cli.kv.calls import Call, data_command
+from flaredb.cli.kv.mistakes import check_no_directory, check_write, tables_option
 from flaredb.cli.kv.read import report_missing
-from flaredb.cli.kv.write_warnings import before_write, tables_option, warn_of_directories
 from flaredb.cli.notation import KEY, json_key
 
 _NEGATIVE = re.compile(r"-\d+")
@@ -25,7 +25,7 @@ async def ttl(call: Call, key: bytes) -> int:
     _check_family(call)
     left_s = await call.db.ttl(key, timeout=call.timeout_s)
     if left_s is None:
-        warn_of_directories(call, [key])
+        check_no_directory(call, [key])
         return report_missing([key])
     is_lasting = left_s == math.inf
     fields = {**json_key(key), "ttl": None if is_lasting else left_s}
@@ -40,7 +40,7 @@ async def ttl(call: Call, key: bytes) -> int:
 async def expire(call: Call, key: bytes, after: float, ignore_tables: bool) -> int:
     """Let a key expire after TIME, such as 90 or 10m. Exit status 3 if it has no value."""
     _check_family(call)
-    await before_write(call, [key], ignore_tables)
+    await check_write(call, [key], ignore_tables)
     return _told(call, key, await call.db.expire(key, after, timeout=call.timeout_s))
 
 
@@ -50,7 +50,7 @@ async def expire(call: Call, key: bytes, after: float, ignore_tables: bool) -> i
 async def persist(call: Call, key: bytes, ignore_tables: bool) -> int:
     """Let a key never expire. Exit status 3 if it has no value."""
     _check_family(call)
-    await before_write(call, [key], ignore_tables)
+    await check_write(call, [key], ignore_tables)
     return _told(call, key, await call.db.persist(key, timeout=call.timeout_s))
 
 
@@ -73,7 +73,7 @@ class _TakesNegativeNumber(CommonCommand):
 async def increment(call: Call, key: bytes, by: int, ignore_tables: bool) -> int:
     """Add BY to a counter, by default 1, and print the sum."""
     call.session.met(key)
-    await before_write(call, [key], ignore_tables)
+    await check_write(call, [key], ignore_tables)
     total = await call.db.increment(key, by, **call.options)
     call.session.show({**json_key(key), "value": total}, str(total))
     return EXIT_DONE

@@ -9,7 +9,7 @@ import click
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
-from flaredb.cli.kv.write_warnings import before_write, tables_option
+from flaredb.cli.kv.mistakes import check_write, tables_option
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
@@ -33,7 +33,7 @@ async def put(
     if isinstance(value, str):
         check_may_read_stdin(call.session)
         value = _read_stdin()
-    await before_write(call, [key], ignore_tables)
+    await check_write(call, [key], ignore_tables)
     if if_absent:
         if not await call.db.put_if_absent(key, value, ttl=ttl_s, **call.options):
             echo(f"flaredb: {readable_key(key)} has a value already; nothing was written", err=True)
@@ -71,7 +71,7 @@ async def cas(
     """
     old, new = _swap(old, new, absent, is_delete)
     call.session.met(key)
-    await before_write(call, [key], ignore_tables)
+    await check_write(call, [key], ignore_tables)
     result = await call.db.compare_and_swap(key, old, new, **call.options)
     if not result:
         found = "no value" if result.previous is None else shown(result.previous)
@@ -120,7 +120,7 @@ async def delete(
     what = _range_text(**bounds)
     if not (keys or yes or sys.stdin.isatty()):
         raise click.UsageError(f"this deletes {what}: confirm it with --yes")
-    await before_write(call, keys, ignore_tables or everything, bounds)
+    await check_write(call, keys, ignore_tables or everything, bounds)
     if keys:
         await call.db.delete_many(keys, **call.options)
     else:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 from flaredb.cli.kv import calls
 from flaredb.cli.kv.caller import Work
-from flaredb.cli.terminal import warn
 from flaredb.rpc.background import end_other_tasks
 
 if TYPE_CHECKING:
@@ -76,8 +75,6 @@ class ShellCaller:
                     await connection.close()
             await end_other_tasks(STOP_DEADLINE_S / 2)
 
-        if self.txn is not None and not self.has_failed:
-            warn("the open transaction is rolled back; end it with commit to keep its writes")
         try:
             asyncio.run_coroutine_threadsafe(close(), self._loop).result(STOP_DEADLINE_S)
         finally:

@@ -11,7 +11,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE, EXIT_NO
 from flaredb.cli.grammar import Session
-from flaredb.cli.guard import guarded
+from flaredb.cli.guard import EXIT_INTERRUPTED, guarded
 from flaredb.cli.kv.command import COMMANDS as KV_COMMANDS
 from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadLine
 from flaredb.cli.lazy import LazyCommands, Places
@@ -32,6 +32,9 @@ COMMANDS: Places = {
     "regions": (f"{_TOPOLOGY}:regions", "list the regions, in key order"),
     "stores": (f"{_TOPOLOGY}:stores", "list the stores"),
 }
+QUESTIONS = ("get", "ttl")
+"""For these commands, a missing key is an answer. A write whose condition does not hold has failed."""
+
 LEAVING = ("exit", "quit", "\\q")
 INTRODUCTION = """\
 Write keys and values as text, b'a\\x00', hex:6100, b64:YQA= or b'a/'+('tuple', 1). Put quotes around text with spaces.
@@ -70,7 +73,7 @@ class Lines:
         if line.rstrip(";") in LEAVING:
             raise Leave
         status = guarded(lambda: self._run(line), place)
-        if status not in (EXIT_DONE, EXIT_NO):
+        if status:
             self._fail_txn()
         return status
 
@@ -89,7 +92,8 @@ class Lines:
             return self._help(words[1:])
         # Options such as -o are valid for one line only.
         session = dataclasses.replace(self._session)
-        return self.commands.main(words, prog_name="", standalone_mode=False, obj=session)
+        status = self.commands.main(words, prog_name="", standalone_mode=False, obj=session)
+        return EXIT_DONE if status == EXIT_NO and words[0] in QUESTIONS else status
 
     def _help(self, words: list[str]) -> Any:
         if words:
@@ -115,20 +119,16 @@ def read_lines(file: TextIO) -> Iterator[str]:
         yield line
 
 
-def run_all(lines: Lines, texts: Iterable[str], stop_on_error: bool) -> int:
-    """Run lines without a terminal. Returns 0 only if none has failed.
-
-    A missing key or an unexpected value is an answer, not a failure. With ``stop_on_error`` the first failed line ends
-    the run, and its exit status is returned.
-    """
+def run_all(lines: Lines, texts: Iterable[str], keep_going: bool) -> int:
+    """Run a script up to its first failed line, and return that line's exit status; 0 if none has failed."""
     status = EXIT_DONE
     for number, text in enumerate(texts, 1):
         try:
             ended = lines.run(text, f"line {number}: ")
         except Leave:
             break
-        if ended not in (EXIT_DONE, EXIT_NO):
-            if stop_on_error:
-                return ended
+        if ended == EXIT_INTERRUPTED or (ended and not keep_going):
+            return ended
+        if ended:
             status = EXIT_FAILURE
     return status

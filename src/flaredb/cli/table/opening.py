@@ -18,7 +18,16 @@ from flaredb.client.tables.stored import Layout
 from flaredb.client.tables.untyped import StoredTable
 from flaredb.status.words import count
 
-view_option = click.option("--view", type=KEY, metavar="PREFIX", help="the prefix of the view that has the table")
+
+def _check_view(_context: click.Context, _option: click.Parameter, prefix: bytes | None) -> bytes | None:
+    if prefix == b"":  # usually a variable that was not set
+        raise click.UsageError("--view is empty: name the prefix of a view, or leave --view out")
+    return prefix
+
+
+view_option = click.option(
+    "--view", type=KEY, metavar="PREFIX", callback=_check_view, help="the prefix of the view that has the table"
+)
 
 
 def table_command(name: str, **options: Any) -> Callable[[DataCommand], click.Command]:

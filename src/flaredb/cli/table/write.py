@@ -28,6 +28,9 @@ from flaredb.client.tables.untyped import StoredRows, StoredTable, fields_of
 from flaredb.status.words import count
 from flaredb.tuples import pack
 
+_MISTAKES = ("missing", "zeros", "hex", "form")
+"""The doubts of Cells by which a value would change, or its row become unreadable."""
+
 
 @table_command("put")
 @click.argument("name")
@@ -55,7 +58,11 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
     writes.note = rows.note = lambda topic, _line, sentence: notes.update({topic: sentence})
     writes.keeps_expiry, writes.may_upgrade, writes.may_downgrade = EXPIRES not in cells, VERSION in cells, False
     try:
-        if await writes.write([rows.entry(1, cells, not is_object)]):
+        entry = rows.entry(1, cells, not is_object)
+        for topic, sentence in notes.items():
+            if topic in _MISTAKES or (is_object and topic == "field"):
+                raise BadLine(1, f"a likely mistake: {sentence}. FIELD{AS_JSON}=VALUE stores exactly that JSON")
+        if await writes.write([entry]):
             echo(f"flaredb: table {name!r} has a row with this key already; nothing was written", err=True)
             return EXIT_NO
     except BadLine as error:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from flaredb.model.errors import ConfigError
@@ -26,16 +26,9 @@ def is_spelled_as_path(text: str) -> bool:
     return text.startswith(("/", ".", "~"))
 
 
-def _warn(text: str) -> None:
-    from flaredb.client.calls.usage import warn  # a launch does not wait for it
-
-    warn(text)
-
-
-def path_of(given: object, options: ClientOptions | None = None, warn: Callable[[str], None] = _warn) -> str | None:
+def path_of(given: object, options: ClientOptions | None = None) -> str | None:
     """The path that the argument of ``flaredb.open`` names; None if it names a cluster.
 
-    ``warn`` is called for a path that was probably meant as a host.
     Errors: ConfigError for text that could be either, because a wrong guess would put data in the wrong place.
     """
     if given is None:
@@ -64,12 +57,10 @@ def path_of(given: object, options: ClientOptions | None = None, warn: Callable[
     has_port = _WITH_PORT.fullmatch(given.strip())
     if has_port and not os.path.isdir(given):
         return None
-    if has_port or _LIKE_HOSTS.fullmatch(given) or _URL_AS_PATH.match(given):
+    if has_port or _LIKE_HOSTS.fullmatch(given) or _URL_AS_PATH.match(given) or _may_mean_host(given):
         raise ConfigError(
             f"{given!r} could be a path or an address: write ./{given} for a directory, or flaredb://HOST for a cluster"
         )
-    if _may_mean_host(given):
-        warn(f"{given!r} is taken as a directory: write flaredb://HOST for a cluster, or ./{given} for a directory")
     return given
 
 
