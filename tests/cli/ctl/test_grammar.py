@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from flaredb.model.ids import RegionId, StoreId
@@ -113,9 +115,8 @@ async def test_a_drain_is_called_off_only_if_there_is_one(ctl: CtlRig) -> None:
 async def test_common_options_stand_anywhere(ctl: CtlRig) -> None:
     for line in ("-o json store", "store -o json", "store show -o json", "store -o json show"):
         assert (await ctl.done(*line.split())).out.startswith("{"), line
-    port = str(ctl.pd.port)
-    assert (await ctl.run("store", "-u", "127.0.0.1:1")).code == 1
-    assert (await ctl.run("-u", "127.0.0.1:1", "store", "-u", f"http://127.0.0.1:{port}")).code == 0
+    assert (await asyncio.to_thread(run, "store", "-u", f"http://127.0.0.1:{ctl.pd.port}")).code == 0
+    assert "two locations" in (await ctl.run("store", "-u", "127.0.0.1:1")).err
 
 
 @pytest.mark.parametrize(
@@ -129,14 +130,12 @@ async def test_common_options_stand_anywhere(ctl: CtlRig) -> None:
 async def test_pd_may_be_named_by_the_environment(
     variable: str, form: str, ctl: CtlRig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    import asyncio
-
     monkeypatch.setenv(variable, form.format(ctl.pd.port))
     assert (await asyncio.to_thread(run, "cluster")).code == 0
 
 
 async def test_the_first_address_that_answers_is_asked(ctl: CtlRig) -> None:
-    assert (await ctl.run("-u", f"127.0.0.1:1,127.0.0.1:{ctl.pd.port}", "cluster")).code == 0
+    assert (await asyncio.to_thread(run, "-u", f"127.0.0.1:1,127.0.0.1:{ctl.pd.port}", "cluster")).code == 0
 
 
 WRONG = [
