@@ -135,3 +135,5 @@ def test_table_put_stops_at_a_likely_mistake(db, words):
     stored = dict(db.scan())
     ran = run("table", "put", "files", *words)
     assert (ran.code, "a likely mistake" in ran.err, dict(db.scan())) == (1, True, stored)
+    assert run("table", "put", "files", "id=1", f'digest:json="{"9e10" * 8}"').code == 0
+    assert len(files.get(1).digest) == 24
