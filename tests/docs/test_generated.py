@@ -52,4 +52,4 @@ def test_a_shared_option_is_described_once_and_named_by_its_commands():
     page = (ROOT / "docs" / "reference" / "commands.md").read_text(encoding="utf-8")
     get = page.partition("### flaredb kv get\n")[2].partition("\n#")[0]
     assert {"--cf", "--raw"} <= set(re.findall(r"--\w+", get))
-    assert page.count("column family of raw data  [default: default]") == 1
+    assert page.count("--cf [default|lock|write]") == 1
