@@ -1,101 +1,128 @@
-"""The estimate of a range is near the truth for keys of many shapes, and reads a bounded part of it."""
+"""The estimate of a range is within a quarter of the truth for any keys and values, and reads little of a large one."""
 
-import random
 from bisect import bisect_left
+from random import Random
 
 import pytest
 
+from flaredb.model.commands import TXN_HISTORY, TXN_LATEST
+from flaredb.store.replicas.byte_sample import ROW_WEIGHT, ByteSample
+from flaredb.txn.answers import Tally
 from flaredb.txn.commands import EstimateSize
-from flaredb.txn.reads import read
-from flaredb.txn.rows import DELETE, PUT, PUT_LONG, encode_key, encode_version, value_key
+from flaredb.txn.reads import encoded_bounds, read_slices
+from flaredb.txn.rows import DELETE, PUT, PUT_LONG, SHORT_VALUE_BYTES_MAX, encode_key, encode_version, value_key
 
-MIB = 1024 * 1024
-ROWS = 40_000
-SHAPES = {
-    "decimal": lambda rng: (b"row/%08d" % number for number in range(ROWS)),
-    "binary": lambda rng: (number.to_bytes(8) for number in range(ROWS)),
-    "random": lambda rng: (rng.randbytes(16) for _ in range(ROWS)),
-    "hex": lambda rng: (b"id/" + rng.randbytes(8).hex().encode() for _ in range(ROWS)),
-    "times": lambda rng: (b"log/%d" % (10**12 + rng.randrange(10**9)) for _ in range(ROWS)),
-    "one large table": lambda rng: (
-        b"%c/%d" % (65 + table, number) for table in range(50) for number in range(ROWS if table == 17 else 60)
-    ),
-    "users of unequal size": lambda rng: (
-        b"user/%d/post/%06d" % (user, number) for user in range(1, 800) for number in range(ROWS // 8 // user)
-    ),
-}
-
-
-class Rows:
-    """txn-latest, which counts what is read."""
-
-    def __init__(self, keys, is_deleted=lambda _number: False):
-        put, delete = encode_version(PUT, 2, 1, 2, b"value"), encode_version(DELETE, 2, 1, 2)
-        self.rows = [(encode_key(key), delete if is_deleted(at) else put) for at, key in enumerate(sorted(set(keys)))]
-        self.scans = 0
-
-    def scan(self, _cf, start, end, *, reverse=False, limit):
-        self.scans += 1
-        first, last = bisect_left(self.rows, (start,)), bisect_left(self.rows, (end,)) if end else len(self.rows)
-        return (
-            self.rows[max(first, last - limit) : last][::-1] if reverse else self.rows[first : min(last, first + limit)]
-        )
-
-    def estimate(self, low=b"", high=b"", scans=1_500):
-        return read(EstimateSize(low, high, 9, scans=scans), self).tally
+KIB, MIB = 1024, 1024 * 1024
+KEYS = (
+    lambda rng, number: b"%08d" % number,
+    lambda rng, number: number.to_bytes(3),
+    lambda rng, number: rng.randbytes(16),
+    lambda rng, number: b"user/%d/post/%d" % (rng.paretovariate(0.7), number),
+    lambda rng, number: b"x" * rng.randrange(300) + b"%d" % number,
+)
+SIZES = (
+    lambda rng: 0,
+    lambda rng: 100,
+    lambda rng: 500,
+    lambda rng: 10 * KIB,
+    lambda rng: rng.randrange(600),
+    lambda rng: min(int(20 * rng.paretovariate(0.8)), 8 * MIB),
+)
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("shape", SHAPES)
-def test_the_estimate_is_near_the_truth(shape):
-    keys = sorted(set(SHAPES[shape](random.Random(1))))
-    rows = Rows(keys)
-    for first, last in ((0, len(keys) - 1), (len(keys) // 3, len(keys) // 2)):
-        rows.scans = 0
-        found = rows.estimate(keys[first], keys[last])
-        factor = 2 if shape == "users of unequal size" else 1.3
-        assert 1 / factor < found.keys / (last - first) < factor
-        assert 1 / factor < found.size_bytes / sum(len(key) + 5 for key in keys[first:last]) < factor
-        assert rows.scans < 1_500
-    assert rows.estimate(keys[500], keys[1_500]).keys == 1_000
+class Region:
+    """Rows with their byte sample. It counts what is read, and keeps only the sizes of long values."""
 
+    def __init__(self, sizes, step, old_sizes=None):
+        """A key that is only in ``old_sizes`` is deleted."""
+        self.sizes, self.sample = sizes, ByteSample(step)
+        self.latest, self.long = {}, {}
+        self.read_rows = self.read_bytes = 0
+        for key, size in (old_sizes or {}).items():
+            self._put(encode_key(key), size, 1)
+            self.latest[encode_key(key)] = encode_version(DELETE, 4, 3, 4)
+        for key, size in sizes.items():
+            self._put(encode_key(key), size, 3)
+        self.keys = sorted(self.latest)
+        rows = {TXN_LATEST: {key: len(row) for key, row in self.latest.items()}, TXN_HISTORY: self.long}
+        for cf, its in rows.items():
+            taken = {key: len(key) + size for key, size in its.items() if self.sample.takes(key, len(key) + size)}
+            self.sample.extend(cf, taken)
 
-def test_deleted_keys_do_not_count():
-    rows = Rows(SHAPES["decimal"](None), lambda number: number % 4)
-    assert rows.estimate().keys == pytest.approx(ROWS / 4, rel=0.1)
+    def _put(self, encoded, size, ts):
+        if size > SHORT_VALUE_BYTES_MAX:
+            self.latest[encoded], self.long[value_key(encoded, ts)] = encode_version(PUT_LONG, ts + 1, ts, ts + 1), size
+        else:
+            self.latest[encoded] = encode_version(PUT, ts + 1, ts, ts + 1, bytes(size))
 
+    def scan(self, _cf, start, end, *, limit):
+        first = bisect_left(self.keys, start)
+        keys = [key for key in self.keys[first : first + limit] if end is None or key < end]
+        return zip(keys, self.multi_get("", keys), strict=True)
 
-@pytest.mark.thorough
-def test_no_shape_and_no_limit_make_it_read_on():
-    rows = Rows(b"x" * depth + b"%d" % number for depth in range(1_500) for number in range(40))
-    assert rows.estimate(scans=2**31).keys > 1_000
-    assert rows.scans < 5_000
-
-
-class LongRows(Rows):
-    """Values of these sizes, each in a row of its own."""
-
-    def __init__(self, sizes):
-        super().__init__([])
-        keys = [encode_key(b"%03d" % number) for number in range(len(sizes))]
-        self.rows = [(key, encode_version(PUT_LONG, 2, 1, 2)) for key in keys]
-        self.sizes = {value_key(key, 1): size for key, size in zip(keys, sizes, strict=True)}
-        self.read_bytes = 0
+    def multi_get(self, _cf, keys):
+        self.read_rows += len(keys)
+        return [self.latest.get(key) for key in keys]
 
     def get(self, _cf, key):
-        self.read_bytes += self.sizes[key]
-        return bytes(self.sizes[key])
+        self.read_bytes += self.long[key]
+        return bytes(self.long[key])
+
+    def estimate(self, low=b"", high=b""):
+        sample = self.sample.of_database(*encoded_bounds(low, high, (b"", b"")))
+        slices = read_slices(EstimateSize(low, high, 9), self, sample=sample)
+        while True:
+            try:
+                next(slices)
+            except StopIteration as done:
+                return done.value.tally
+
+    def truth(self, low=b"", high=b""):
+        sizes = [len(key) + size for key, size in self.sizes.items() if low <= key and (not high or key < high)]
+        return Tally(len(sizes), sum(sizes))
+
+    def check(self, low=b"", high=b""):
+        found, truth = self.estimate(low, high), self.truth(low, high)
+        error = 0.25 if truth.keys > 1_000 else 0
+        assert (found.keys, found.size_bytes) == pytest.approx((truth.keys, truth.size_bytes), rel=error, abs=0)
 
 
-@pytest.mark.parametrize(("large", "small"), [(1, 1), (1, 3), (2, 10), (3, 40)])
-def test_a_few_large_values_do_not_stand_for_the_small_ones(large, small):
-    for at in range(small + 1):
-        sizes = [300] * at + [8 * MIB] * large + [300] * (small - at)
-        assert LongRows(sizes).estimate().size_bytes == sum(sizes) + 3 * len(sizes)
+def drawn_region(rng):
+    """Prefixes of different keys and values, each with a few outliers, and some overwritten or deleted keys."""
+    sizes, old_sizes = {}, {}
+    for prefix in b"abc":
+        key_of, size_of, old_size_of = rng.choice(KEYS), rng.choice(SIZES), rng.choice(SIZES)
+        keys = [b"%c/" % prefix + key_of(rng, number) for number in range(int(2 ** rng.uniform(8, 15)))]
+        outliers = rng.sample(keys, rng.choice((0, 1, 3, 20, 200)))
+        its = {key: size_of(rng) for key in keys} | dict.fromkeys(outliers, int(2 ** rng.uniform(10, 23)))
+        old = rng.sample(keys, int(len(keys) * rng.choice((0, 0.3, 0.95))))
+        old_sizes |= {key: old_size_of(rng) for key in old}
+        deleted = set(old if rng.random() < 0.5 else ())
+        sizes |= {key: size for key, size in its.items() if key not in deleted}
+    return Region(sizes, ROW_WEIGHT << rng.randrange(11), old_sizes)
 
 
-@pytest.mark.parametrize(("size", "read_max"), [(8 * MIB, 32 * MIB), (MIB, 7 * MIB), (1000, 64_000)])
-def test_only_some_of_many_large_values_are_read(size, read_max):
-    rows = LongRows([size] * 200)
-    assert rows.estimate().size_bytes == 200 * (size + 3)
-    assert rows.read_bytes <= read_max
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(each, marks=pytest.mark.thorough) for each in range(2, 40))])
+def test_the_estimate_is_within_a_quarter_of_the_truth(seed):
+    rng = Random(seed)
+    region = drawn_region(rng)
+    for bounds in ((b"", b""), (b"a", b"b"), (b"b", b"c"), (b"c", b""), sorted(rng.sample(sorted(region.sizes), 2))):
+        region.check(*bounds)
+
+
+def test_a_large_range_costs_one_round_of_lookups():
+    region = Region({b"%06d" % number: 100 if number % 5_000 else 3 * MIB for number in range(30_000)}, ROW_WEIGHT << 4)
+    region.check()
+    assert (region.read_rows, region.read_bytes) == (1_024, 0)
+
+
+def test_large_values_are_not_read():
+    region = Region({b"%03d" % number: 8 * MIB if number % 2 else 300 for number in range(200)}, ROW_WEIGHT << 10)
+    assert region.estimate() == region.truth()
+    assert region.read_bytes <= 100 * 300
+
+
+def test_an_incomplete_sample_is_not_used():
+    region = Region({b"%04d" % number: number % 400 for number in range(3_000)}, ROW_WEIGHT)
+    region.sample = ByteSample(is_complete=False)
+    assert region.estimate() == region.truth()

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from flaredb.model import commands as raw
 from flaredb.txn import commands as txn
+from flaredb.txn.estimates import ROUND_ROWS
 from flaredb.txn.decide import keys_of, range_of
 
 
@@ -122,5 +123,5 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     txn.CheckReads: _of_check,
     txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),
     txn.CountKeys: lambda c: Footprint(TALLY, (c.start_key,), 1, True),
-    txn.EstimateSize: lambda c: Footprint(TALLY, (c.start_key,), c.scans, True),
+    txn.EstimateSize: lambda c: Footprint(TALLY, (c.start_key,), ROUND_ROWS, True),
 }

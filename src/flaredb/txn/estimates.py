@@ -1,162 +1,154 @@
-"""Estimates the keys and bytes of a range by reading a bounded number of rows (ADR 71).
+"""Estimates the keys and bytes of a range from its region's byte sample, or else reads them (ADR 71).
 
-The keys form a tree by their bytes. The estimate descends it level by level. It counts small subtrees, and opens only
-a sample of the large ones, each of which then stands for some that were left out (priority sampling).
+Each key is represented by the row that holds its value. If that row is in the sample and still current, it stands for
+as many keys as the inverse of its chance to be there (Horvitz and Thompson). The same rows give the standard error, and
+a figure whose error is too large is replaced by reading. So the range that is read is small compared with its region.
 """
 
 from __future__ import annotations
 
-from bisect import insort
-from collections.abc import Generator
-from math import log2
+from collections.abc import Generator, Mapping
+from dataclasses import dataclass
 from random import Random
 from typing import NamedTuple
 
-from flaredb.model.keys import shared_bytes
 from flaredb.txn.answers import Tally
-from flaredb.txn.rows import LONG_KINDS, decode_key, has_value
+from flaredb.txn.rows import (
+    HEAD_BYTES,
+    LONG_KINDS,
+    SUFFIX_BYTES,
+    decode_key,
+    decode_version,
+    encode_key,
+    has_value,
+    is_value_key,
+    value_key,
+)
 from flaredb.txn.versions import value_of
 from flaredb.txn.view import View
 
-COUNTED_ROWS = 1_024
-"""A range with fewer rows is counted."""
+ERROR_MAX = 0.05
+"""The largest standard error of a figure. So the promised quarter is five of them."""
 
-SMALL_ROWS = 32
-"""So is a subtree."""
+MISSED_ROWS = 2
+"""The error is computed as if the sample had so many more rows of the worst kind, because it may have missed those."""
 
-SCANS_MAX = 3_000
-"""No subtree is opened after so many scans."""
+KEYS_MIN = 2_048
+"""A range that seems to have fewer keys is read."""
 
-LONG_VALUES, LONG_BYTES = 64, 4 * 1024 * 1024
-"""So many of the values that have a row of their own are read, to learn their size."""
+ROUND_ROWS = 1_024
+"""So many sampled rows are looked up before each check of the error."""
 
-OUTLIERS = 3
-"""So many of the largest do not count towards LONG_BYTES, or one huge value would stand for all that are unread."""
+STEP_ROWS = 256
 
-_Rows = list[tuple[bytes, bytes]]
-
-
-class _Subtree(NamedTuple):
-    first: bytes
-    last: bytes
-    likely_size: float
-    """Relative to others. It only decides how likely the subtree is to be opened."""
-
-    weight: float = 1
-    """How many subtrees it stands for."""
-
-    @property
-    def share(self) -> float:
-        return self.weight * self.likely_size
+_SMALLEST_ROW_BYTES = len(encode_key(b"")) + HEAD_BYTES
 
 
-_Branches = tuple[_Rows, list[_Subtree]]
-"""Of a subtree: the rows of its small branches, and its large ones."""
+class Sample(NamedTuple):
+    """Rows of a range with their sizes. Each row is in it with a chance of ``(size + row_weight) / step``, up to 1."""
+
+    step: int
+    row_weight: int
+    latest: Mapping[bytes, int]
+    history: Mapping[bytes, int]
 
 
-def estimate(view: View, start: bytes, end: bytes | None, ts: int, scans: int) -> Generator[int, None, Tally]:
-    """Of the newest committed values in an encoded range that have not expired at ``ts``. Yields the bytes read.
+class _Found(NamedTuple):
+    """A present key in the sample."""
 
-    ``scans``: how many short scans to spend. It takes more if one path to the smallest subtrees needs them.
-    """
-    sample = _Sample(view, ts)
-    rows = sample.scan(start, end, COUNTED_ROWS)
-    if len(rows) < COUNTED_ROWS:
-        sample.count(rows, 1)
-    else:
-        level = [sample.subtree(rows[:SMALL_ROWS], end)]
-        while level and sample.scans < SCANS_MAX:
-            level = yield from sample.descend(level, (min(scans, SCANS_MAX) - sample.scans) // 3)
-        sample.keys += sum(each.weight * SMALL_ROWS for each in level)
-    yield from sample.add_long_values()
-    return Tally(round(sample.keys), round(sample.size_bytes))
+    weight: int
+    size_bytes: int
 
 
-class _Sample:
-    def __init__(self, view: View, ts: int) -> None:
-        self._view, self._ts = view, ts
-        self._rng = Random(0)  # the same rows give the same result
-        self._long: list[tuple[bytes, bytes, float]] = []
-        self.scans = 0
-        self.keys = self.size_bytes = 0.0
+@dataclass(slots=True)
+class _Sum:
+    total: float = 0
+    variance: float = 0
 
-    def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> _Rows:
-        self.scans += 1
-        return list(self._view.scan("txn-latest", start, end, reverse=reverse, limit=limit))
+    def add(self, amount: int, stands_for: float) -> None:
+        self.total += amount * stands_for
+        self.variance += amount * amount * stands_for * (stands_for - 1)
 
-    def count(self, rows: _Rows, weight: float) -> None:
+    def if_accurate(self, share_max: float) -> int | None:
+        """``share_max``: the most that one more sampled row could add."""
+        is_accurate = self.variance + MISSED_ROWS * share_max**2 <= (ERROR_MAX * self.total) ** 2
+        return round(self.total) if is_accurate else None
+
+
+def estimate(
+    view: View, start: bytes, end: bytes | None, ts: int, sample: Sample | None
+) -> Generator[int, None, Tally]:
+    """Of the newest committed values in an encoded range that have not expired at ``ts``. Yields the bytes read."""
+    keys, size_bytes = (None, None) if sample is None else (yield from _from_sample(view, ts, sample))
+    if keys is not None and size_bytes is not None:
+        return Tally(keys, size_bytes)
+    keys, known = 0, {} if sample is None else sample.history
+    read_bytes = 0
+    while True:
+        rows = list(view.scan("txn-latest", start, end, limit=STEP_ROWS))
+        yield sum(len(encoded) + len(row) for encoded, row in rows)
         for encoded, row in rows:
-            if has_value(row, self._ts):
-                self.keys += weight
-                self.size_bytes += weight * len(decode_key(encoded))
-                if row[0] in LONG_KINDS:
-                    self._long.append((encoded, row, weight))
-                else:
-                    self.size_bytes += weight * len(value_of(self._view, encoded, row) or b"")
-
-    def subtree(self, rows: _Rows, end: bytes | None) -> _Subtree:
-        """The keys from the first of ``rows`` up to ``end``. It is the larger, the less of it these rows span."""
-        first = rows[0][0]
-        last = max(self.scan(first, end, 1, reverse=True) + rows[-1:])[0]
-        bits = _distance_bits(first, last) - _distance_bits(rows[len(rows) // 2][0], rows[-1][0])
-        return _Subtree(first, last, 2 ** (min(bits, 40) * 0.4))  # decimal digits use 0.4 of a byte's bits
-
-    def descend(self, level: list[_Subtree], scans: int) -> Generator[int, None, list[_Subtree]]:
-        """Open subtrees for about so many scans, likely large ones first. Result: the next level."""
-        until = self.scans + scans
-        closed = sorted((each.share / (1 - self._rng.random()), each) for each in level)
-        opened: list[tuple[_Subtree, _Branches]] = []
-        drawn: list[_Subtree] = []  # those that were opened by chance: they stand for the closed ones
-        while closed and not (drawn and self.scans >= until) and self.scans < SCANS_MAX:
-            tree = closed.pop()[1]
-            opened.append((tree, (yield from self._open(tree))))
-            drawn = [each for each, _ in opened if closed and each.share < closed[-1][0]]
-        total = sum(each.share for each in (*drawn, *(each for _, each in closed)))
-        below = []
-        for tree, (rows, large) in opened:
-            weight = total / len(drawn) / tree.likely_size if tree in drawn else tree.weight
-            self.count(rows, weight)
-            yield len(rows) * SMALL_ROWS
-            below += [each._replace(weight=weight) for each in large]
-        return below
-
-    def _open(self, tree: _Subtree) -> Generator[int, None, _Branches]:
-        small: _Rows = []
-        large = []
-        depth = shared_bytes(tree.first, tree.last) + 1
-        start, end = tree.first, tree.last + b"\x00"
-        while start < end:
-            rows = self.scan(start, end, SMALL_ROWS)
-            yield sum(len(encoded) + len(row) for encoded, row in rows)
-            if len(rows) < SMALL_ROWS:
-                small += rows
-                break
-            branch = rows[-1][0][:depth]
-            if rows[0][0].startswith(branch):
-                start = end if branch[-1] == 0xFF else min(branch[:-1] + bytes([branch[-1] + 1]), end)
-                large.append(self.subtree(rows, start))
+            if not has_value(row, ts):
+                continue
+            keys += 1
+            if size_bytes is not None:
+                continue
+            if row[0] not in LONG_KINDS:
+                value_bytes = len(value_of(view, encoded, row) or b"")
+            elif (place := _value_place(encoded, row)) in known:
+                value_bytes = known[place] - len(place)
             else:
-                small += [row for row in rows if row[0] < branch]
-                start = branch
-        return small, large
-
-    def add_long_values(self) -> Generator[int, None, None]:
-        self._rng.shuffle(self._long)
-        sizes: list[int] = []
-        read_weight = weighted_bytes = 0.0
-        for encoded, row, weight in self._long[:LONG_VALUES]:
-            size_bytes = len(value_of(self._view, encoded, row) or b"")
-            yield size_bytes
-            insort(sizes, size_bytes)
-            read_weight += weight
-            weighted_bytes += weight * size_bytes
-            if sum(sizes[:-OUTLIERS]) >= LONG_BYTES:
-                break
-        if read_weight:
-            self.size_bytes += weighted_bytes / read_weight * sum(weight for *_, weight in self._long)
+                yield (value_bytes := len(value_of(view, encoded, row) or b""))
+            read_bytes += len(decode_key(encoded)) + value_bytes
+        if len(rows) < STEP_ROWS:
+            return Tally(keys, read_bytes if size_bytes is None else size_bytes)
+        start = rows[-1][0] + b"\x00"
 
 
-def _distance_bits(low: bytes, high: bytes) -> float:
-    """The logarithm of the distance of two keys, if their bytes are the digits of a fraction."""
-    size = max(len(low), len(high))
-    return log2(int.from_bytes(high.ljust(size, b"\x00")) - int.from_bytes(low.ljust(size, b"\x00")) + 1) - 8 * size
+def _from_sample(view: View, ts: int, sample: Sample) -> Generator[int, None, tuple[int | None, int | None]]:
+    """The keys and the bytes, each None if the sample is too coarse for it.
+
+    Each row draws the largest step at which it would stay in the sample. So the rows that are looked up first are a
+    sample themselves, at the step of the next one (priority sampling).
+    """
+    rng = Random(0)  # the same rows give the same result
+    rows = [(key, key, size) for key, size in sample.latest.items()]
+    rows += [(key[:-SUFFIX_BYTES], key, size) for key, size in sample.history.items() if is_value_key(key)]
+    waiting = sorted((max(row[2] + sample.row_weight, sample.step) / (1 - rng.random()), *row) for row in rows)
+    found: list[_Found] = []
+    result: tuple[int | None, int | None] = None, None
+    while waiting and None in result:
+        batch, waiting = sorted(each[1:] for each in waiting[-ROUND_ROWS:]), waiting[:-ROUND_ROWS]
+        for at in range(0, len(batch), STEP_ROWS):
+            some = batch[at : at + STEP_ROWS]
+            latest = view.multi_get("txn-latest", [encoded for encoded, _, _ in some])
+            for (encoded, key, size), row in zip(some, latest, strict=True):
+                if (value_bytes := _held_bytes(view, ts, encoded, row, key, size)) is not None:
+                    found.append(_Found(size + sample.row_weight, len(decode_key(encoded)) + value_bytes))
+            yield sum(len(encoded) + HEAD_BYTES for encoded, _, _ in some)
+        result = _extrapolate(found, waiting[-1][0] if waiting else sample.step, sample.row_weight)
+    return result
+
+
+def _held_bytes(view: View, ts: int, encoded: bytes, latest: bytes | None, key: bytes, size: int) -> int | None:
+    """The size of the present value of ``encoded``, if the sampled row with this key and size holds it."""
+    if latest is None or not has_value(latest, ts):
+        return None
+    if latest[0] in LONG_KINDS:
+        return size - len(key) if key == _value_place(encoded, latest) else None
+    return len(value_of(view, encoded, latest) or b"") if key == encoded else None
+
+
+def _extrapolate(found: list[_Found], step: float, row_weight: int) -> tuple[int | None, int | None]:
+    keys, size_bytes = _Sum(), _Sum()
+    for each in found:
+        stands_for = max(step / each.weight, 1)
+        keys.add(1, stands_for)
+        size_bytes.add(each.size_bytes, stands_for)
+    if keys.total < KEYS_MIN:
+        return None, None
+    return keys.if_accurate(step / (_SMALLEST_ROW_BYTES + row_weight)), size_bytes.if_accurate(step)
+
+
+def _value_place(encoded: bytes, row: bytes) -> bytes:
+    return value_key(encoded, decode_version(row).start_ts)

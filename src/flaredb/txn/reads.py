@@ -44,7 +44,7 @@ from flaredb.txn.commands import (
     ScanLock,
     VersionRead,
 )
-from flaredb.txn.estimates import estimate
+from flaredb.txn.estimates import Sample, estimate
 from flaredb.txn.lists import Rest, list_entries
 from flaredb.txn.read_leases import OFFER_MS, PRIMARY_SUFFIX, UNCHANGED_MS_MIN, is_lease, last_ts_of
 from flaredb.txn.rows import (
@@ -149,11 +149,11 @@ def read(command: ReadCommand, view: View, region: _Bounds = (b"", b"")) -> Read
 
 
 def read_slices(
-    command: ReadCommand, view: View, region: _Bounds = (b"", b"")
+    command: ReadCommand, view: View, region: _Bounds = (b"", b""), sample: Sample | None = None
 ) -> Generator[int, None, ReadAnswer | None]:
     """Like :func:`read`, in steps of about a millisecond. Yields the bytes of keys and values that each step read.
 
-    The view must not change between the steps.
+    The view must not change between the steps. ``sample`` is that of an estimate's range; without it, all is read.
     """
     if isinstance(command, KvGet):
         return get(command, view)
@@ -163,7 +163,7 @@ def read_slices(
     if isinstance(command, KvBatchGet):
         return (yield from _page(_batch_get(command, view, answer), answer, len(command.keys), command.page_bytes))
     if isinstance(command, RangeQuery):
-        return (yield from _query(command, view, region))
+        return (yield from _query(command, view, region, sample))
     if command.extra_key:
         answer.extra_value = _extra_value(command, view, region)
     step = max(command.sample_step, 1)
@@ -171,7 +171,7 @@ def read_slices(
     return (yield from _page(_scan(command, view, region, answer, wanted), answer, wanted, command.page_bytes, step))
 
 
-def _query(command: RangeQuery, view: View, region: _Bounds) -> Generator[int, None, PairsAnswer]:
+def _query(command: RangeQuery, view: View, region: _Bounds, sample: Sample | None) -> Generator[int, None, PairsAnswer]:
     if isinstance(command, ListEntries):
         batch_get = partial(read_slices, view=view)
         answer = yield from list_entries(command, region, partial(_scan_each, view), batch_get)
@@ -181,7 +181,7 @@ def _query(command: RangeQuery, view: View, region: _Bounds) -> Generator[int, N
         return (yield from _count(command, view, region))
     if isinstance(command, EstimateSize):
         bounds = encoded_bounds(command.start_key, command.end_key, region)
-        return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), command.scans)))
+        return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), sample)))
     assert isinstance(command, CheckReads), command
     return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
 

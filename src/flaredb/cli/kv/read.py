@@ -131,7 +131,7 @@ async def _count_transactional(call: Call, bounds: Bounds) -> int:
 async def size(call: Call, bounds: Bounds) -> None:
     """Estimate the number of keys in a range of the database, and the bytes of these keys and their values.
 
-    It reads a sample of each region. Old versions, deleted keys, replicas and compression are left out.
+    Both are within a quarter of the truth. Old versions, deleted keys, replicas and compression are left out.
     """
     check_database_only(call)
     found = await call.database.estimate_size(**bounds, timeout=call.timeout_s)

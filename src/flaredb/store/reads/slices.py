@@ -173,7 +173,10 @@ class ReadJob:
             ts = 0 if isinstance(asked, ScanLock) else judged_at(asked)
             view = SkippingView(self._engine, self.engine_view, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
             scanned = asked.checks.scanned() if isinstance(asked, CheckReads) else (asked.start_key, asked.end_key)
-        slices = read_slices(asked, for_readers(view or self.engine_view, self.peer.spans, asked), bounds)
+        sample = None
+        if isinstance(asked, EstimateSize):
+            sample = self.peer.stats.sample.of_database(*encoded_bounds(asked.start_key, asked.end_key, bounds))
+        slices = read_slices(asked, for_readers(view or self.engine_view, self.peer.spans, asked), bounds, sample)
         while True:
             try:
                 size_bytes = next(slices)

@@ -19,9 +19,10 @@ from collections.abc import Sequence
 from xxhash import xxh3_64_intdigest
 
 from flaredb.engine.base import CF_META, WriteBatch
-from flaredb.model.commands import EXPIRY
+from flaredb.model.commands import EXPIRY, TXN_HISTORY, TXN_LATEST
 from flaredb.model.keys import sample_key
 from flaredb.store.settings import CoprocessorConfig
+from flaredb.txn.estimates import Sample
 from flaredb.wire.states import ApplyState, SampleCursor
 
 ROW_WEIGHT = 67
@@ -131,6 +132,15 @@ class ByteSample:
             rows += [(key, (worth := worths[sizes[key]])[0], worth[1] / _KEY_PARTS) for key in self._sorted[cf]]
         return sorted(rows)
 
+    def of_database(self, start: bytes, end: bytes | None) -> Sample | None:
+        """A copy of its versions and values in an encoded range; None while it is incomplete."""
+
+        def part(cf: int) -> dict[bytes, int]:
+            keys, sizes = self._sorted[cf], self.row_sizes[cf]
+            return {key: sizes[key] for key in keys[_places(keys, start, end)]}
+
+        return Sample(self.step, ROW_WEIGHT, part(TXN_LATEST), part(TXN_HISTORY)) if self.is_complete else None
+
     def is_accurate(self, limits: SampleLimits) -> bool:
         """False if the size may be wrong by more than is documented."""
         return self.is_complete and (self.step <= limits.fine_step or self._is_worth(ENOUGH_ROWS))
@@ -194,7 +204,7 @@ class ByteSample:
     def delete_range(self, cf: int, start: bytes, end: bytes | None, batch: WriteBatch | None) -> None:
         """Note that the rows of [start, end) are gone."""
         keys, sizes = self._sorted[cf], self.row_sizes[cf]
-        part = slice(bisect_left(keys, start), None if end is None else bisect_left(keys, end))
+        part = _places(keys, start, end)
         gone = keys[part]
         if batch is not None and len(gone) > LISTED_ROWS_MAX:
             batch.delete_range(CF_META, sample_key(cf, gone[0]), sample_key(cf, gone[-1] + b"\x00"))
@@ -317,3 +327,7 @@ class ByteSample:
     def read_again(self) -> None:
         """Have the whole region read, at the present step."""
         self.cursor, self.is_complete = _START, False
+
+
+def _places(keys: list[bytes], start: bytes, end: bytes | None) -> slice:
+    return slice(bisect_left(keys, start), None if end is None else bisect_left(keys, end))

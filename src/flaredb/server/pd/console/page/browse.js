@@ -218,6 +218,7 @@ function showSizes({ total, rows, later }) {
   const isEstimate = "size" in total;
   const counted = total.has_more ? `More than ${keys(total.keys)}.` : `${keys(total.keys)}.`;
   byId("total").textContent = isEstimate ? `About ${keys(total.keys)}, ${size(total.size)}.` : counted;
+  byId("count").ofSize = isEstimate ? `, about ${size(total.size)}` : "";
   byId("count").hidden = !total.keys || !(isEstimate || total.has_more);
   showRows("sizes", rows.map((row) => sizeRow(row, total)));
   showPager("sizes", [state().sizes_after && { sizes_after: "" }, later && { sizes_after: rows.at(-1).name }]);
@@ -250,7 +251,7 @@ async function count() {
   byId("count").isCounting = true;
   byId("total").textContent = "Counting …";
   const said = await browse(JSON.stringify({ show: "count", raw: Boolean(raw), prefix })).then(
-    (answer) => `Exactly ${keys(answer.keys)}.`,
+    (answer) => `Exactly ${keys(answer.keys)}${byId("count").ofSize}.`,
     (error) => `Not counted: ${error.message}.`,
   );
   byId("count").isCounting = false;
