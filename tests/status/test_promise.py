@@ -204,8 +204,9 @@ def test_the_loopback_status_address_of_another_machine_is_not_tried(monkeypatch
     assert "status-addr" not in str(gather.check_health(pd)[1].notes)
 
 
-def test_a_url_that_only_applications_may_reach_gets_a_note():
-    unreached = [failure(2, is_member=True) | {"setting": "advertise-raw-client-urls"}]
-    verdict = gather.check_health(pd_with(members={2: report(unreached=unreached)}))[1]
-    assert not verdict.level
-    assert "Could not check the advertise-raw-client-urls of PD's member p2 (h2:1)" in " ".join(verdict.notes)
+@pytest.mark.parametrize("field", ["failures", pytest.param("unreached", id="as the last release lists it")])
+def test_a_silent_url_for_one_kind_of_client_fails(field):
+    silent = [failure(2, "silent", is_member=True) | {"setting": "advertise-raw-client-urls"}]
+    verdict = gather.check_health(pd_with(members={2: report(**{field: silent})}))[1]
+    assert verdict.level == 1
+    assert "the advertise-raw-client-urls of PD's member p2 (h2:1) fails" in verdict.sentence

@@ -158,7 +158,7 @@ async def test_a_member_is_not_ready_while_the_others_try_its_former_address(tmp
             assert report.is_stopping == is_unready
 
 
-async def test_a_url_for_raw_clients_fails_only_if_something_else_responds_there(tmp_path):
+async def test_a_url_for_one_kind_of_client_fails_if_nothing_or_something_else_responds_there(tmp_path):
     other = Http2Server({})
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -172,8 +172,7 @@ async def test_a_url_for_raw_clients_fails_only_if_something_else_responds_there
                 (called,) = (await asyncio.to_thread(Pd(pd.node.address).roll_call)).members.values()
         finally:
             await other.stop(0)
-    assert [each.setting for each in called.report.failures] == ["advertise-txn-client-urls"]
-    assert [each.setting for each in called.report.unreached] == ["advertise-raw-client-urls"]
+    assert [each.setting for each in called.report.failures] == [*flags]
 
 
 async def test_only_a_recent_success_spares_a_try():

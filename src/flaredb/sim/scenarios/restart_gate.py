@@ -8,7 +8,6 @@ happens to survive those stops. Some seeds ask from a computer that reaches only
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -132,9 +131,7 @@ class RestartGate(Scenario):
             raise Violation(f"flaredb status still fails {when} ({self._summary}): {verdict.sentence}")
 
     def _require_finding(self) -> None:
-        """A note is enough for a URL that only applications use, because a firewall may hide it from the servers."""
-        verdict = self._poll(3)
-        if not verdict.level and not re.search("Could not check the advertise-(raw|txn)-", " ".join(verdict.notes)):
+        if not self._poll(3).level:
             raise Violation(f"flaredb status overlooks the {self.fault} of {sorted(self._faulty)} ({self._summary})")
 
     def _change_regions(self) -> None:
