@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -23,22 +24,41 @@ HOSTILE = "<img src=x>"
 
 
 @pytest.fixture
-async def page(tmp_path: Path) -> AsyncIterator[Browser]:
-    """The console of three stores with two regions."""
+async def cluster() -> AsyncIterator[Cluster]:
+    """Three stores with two regions."""
     cluster = Cluster(stores=3, split_keys=[HOSTILE])
     await asyncio.to_thread(cluster.start)
     try:
-        async with cluster.aio_connect() as db:
-            await db.put_many({b"zebra %d" % number: b"" for number in range(100)})
-        async with running_browser(tmp_path / "profile") as browser:
-            await browser.look_like(1280, 900)
-            await browser.open(f"http://{cluster.address}/")
-            await browser.until("document.querySelector('#sentence').textContent.startsWith('Healthy')")
-            await browser.until("document.querySelectorAll('#labels span').length == 2")
-            yield browser
-            assert browser.errors == []
+        yield cluster
     finally:
         await asyncio.to_thread(cluster.close)
+
+
+@pytest.fixture
+async def page(cluster: Cluster, tmp_path: Path) -> AsyncIterator[Browser]:
+    async with cluster.aio_connect() as db:
+        await db.put_many({b"zebra %d" % number: b"" for number in range(100)})
+    async with running_browser(tmp_path / "profile") as browser:
+        await browser.look_like(1280, 900)
+        await browser.open(f"http://{cluster.address}/")
+        await browser.until("document.querySelector('#sentence').textContent.startsWith('Healthy')")
+        await browser.until("document.querySelectorAll('#labels span').length == 2")
+        yield browser
+        assert browser.errors == []
+
+
+@pytest.mark.thorough
+async def test_the_page_says_that_it_is_out_of_date_while_pd_hangs(cluster: Cluster, page: Browser) -> None:
+    (pd,) = cluster._pd_members(0)
+    pd.child.send(signal.SIGSTOP)
+    try:
+        await page.until("document.querySelector('#verdict').innerText.includes('PD is late')")
+        assert (await page.run("document.querySelector('#verdict').innerText")).startswith("Out of date since ")
+        assert (await page.run("document.title")).startswith("out of date")
+    finally:
+        pd.child.send(signal.SIGCONT)
+    await page.until("document.querySelector('#verdict').innerText.startsWith('Healthy')")
+    await page.until("document.title.startsWith('FlareDB')")
 
 
 @pytest.mark.thorough

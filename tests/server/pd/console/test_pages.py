@@ -5,16 +5,19 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from flaredb.server.pd.console.overview import Overview
 from flaredb.server.pd.console.pages import FILES
 from flaredb.status.gather import gather
 from flaredb.status.pd_http import Pd
-from flaredb.status.verdict import judge
+from flaredb.status.poller import Poller, View
+from flaredb.status.verdict import judge, unreachable
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from tests.pd.helpers import region
 from tests.server.pd.test_port import exchange
@@ -75,6 +78,15 @@ async def test_the_overview_is_that_of_the_commands(pd: PdRig) -> None:
     assert (found["verdict"], found["sentence"]) == (said.level.name.lower(), said.sentence)
     assert [store["id"] for store in found["stores"]] == [1]
     assert found["cluster_id"] == str((await asyncio.to_thread(Pd(f"127.0.0.1:{pd.port}").cluster)).id)
+
+
+async def test_the_overview_has_the_age_of_its_state(pd: PdRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Poller, "poll", lambda _: View(unreachable("it hangs"), at_s=time.time() - 100))
+    overview = Overview(lambda: Pd(f"127.0.0.1:{pd.port}"))
+    try:
+        assert (await overview.read())["age_s"] >= 100
+    finally:
+        overview.stop()
 
 
 async def test_regions_and_their_traffic(pd: PdRig) -> None:

@@ -28,16 +28,16 @@ class Overview:
         self._asked_s = 0.0
 
     async def read(self) -> dict[str, Any]:
-        """The newest view. The first call waits for it."""
+        """The newest view, with its age. The first call waits for it."""
         self._asked_s = time.monotonic()
         if self._polling is None:
             self._polling = PollingThread(Poller(self._make_pd()), INTERVAL_S)
             self._polling.__enter__()
             asyncio.get_running_loop().call_later(IDLE_S, self._end_if_idle)
         polling = self._polling
-        while polling.view is None:
+        while (view := polling.view) is None:
             await asyncio.sleep(_FIRST_POLL_S)
-        return json_of_view(polling.view)
+        return json_of_view(view) | {"age_s": round(max(0.0, time.time() - view.at_s), 3)}
 
     def stop(self) -> None:
         """Stop collecting."""

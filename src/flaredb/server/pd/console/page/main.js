@@ -4,39 +4,52 @@ import { showClients } from "./clients.js";
 import { startContention } from "./contention.js";
 import { ask } from "./data.js";
 import { showMoves, startEnded } from "./moves.js";
-import { byId, clock, element } from "./show.js";
+import { byId, element } from "./show.js";
 import { startSlow } from "./slow.js";
 import { setStores, startSpace } from "./key_space.js";
 import { machinesOf, showStores } from "./stores.js";
 
-const LOOK_MS = 2_000;
+// PD collects a new state every 2 s, and the page asks just after that. A state is old from OLD_MS on, whoever hangs.
+const LOOK_MS = 2_200;
+const PAUSE_MS_MIN = 500;
+const OLD_MS = 4_500;
+const NAME = `FlareDB at ${location.host}`;
 
-let heardAt = 0;
+let collectedAt = 0;
+let ageing;
 
 async function look() {
+  const askedAt = Date.now();
+  let pause = LOOK_MS;
   try {
     const view = await ask("data/overview");
-    heardAt = Date.now();
+    collectedAt = askedAt - 1000 * (view.age_s ?? 0);
     showVerdict(view);
     const machines = machinesOf(view);
     showStores(view.stores, machines);
     showClients(view.clients);
     showMoves(view.moving);
     setStores(view.stores, machines, view.moving.regions);
-    byId("trouble").hidden = true;
+    pause = Math.max(collectedAt + LOOK_MS - Date.now(), PAUSE_MS_MIN);
   } catch (error) {
-    showTrouble(error);
+    showOld(error.message);
   }
-  // A page in the background looks less often.
-  setTimeout(look, document.hidden ? LOOK_MS * 5 : LOOK_MS);
+  setTimeout(look, pause);
 }
 
 function showVerdict(view) {
-  const name = `FlareDB at ${location.host}`;
-  document.title = view.verdict === "healthy" ? name : `${view.verdict} – ${name}`;
+  const leftMs = collectedAt + OLD_MS - Date.now();
+  if (leftMs > 0) {
+    clearTimeout(ageing);
+    ageing = setTimeout(showOld, leftMs);
+    document.title = view.verdict === "healthy" ? NAME : `${view.verdict} – ${NAME}`;
+    byId("verdict").className = view.verdict;
+    byId("trouble").hidden = true;
+  } else {
+    showOld();
+  }
   byId("cluster").textContent = `${view.release} · cluster ${view.cluster_id} at ${location.host}`;
-  byId("verdict").className = view.verdict;
-  byId("sentence").textContent = view.sentence;
+  write("sentence", view.sentence);
   const survived = [view.survives.why, view.pd.survives, view.survives.host_why, view.survives.zone_why];
   const remarks = [...survived, view.moving.sentence, view.backups.sentence, ...view.notes].filter(Boolean);
   const list = byId("remarks");
@@ -45,11 +58,20 @@ function showVerdict(view) {
   }
 }
 
-function showTrouble(error) {
-  const since = heardAt ? ` The page shows the state at ${clock(heardAt / 1000)}.` : "";
-  byId("trouble").textContent = `${error.message}.${since}`;
-  byId("trouble").hidden = false;
+function showOld(why = "PD is late with the cluster's state") {
+  clearTimeout(ageing);
+  const since = new Date(collectedAt).toLocaleTimeString([], { hour12: false });
+  document.title = `${collectedAt ? "out of date" : "unknown"} – ${NAME}`;
   byId("verdict").className = "unknown";
+  write("trouble", collectedAt ? `Out of date since ${since}. ${why}.` : `${why}.`);
+  byId("trouble").hidden = false;
+}
+
+/** Screen readers read the verdict aloud after every change. */
+function write(id, text) {
+  if (byId(id).textContent !== text) {
+    byId(id).textContent = text;
+  }
 }
 
 look();
