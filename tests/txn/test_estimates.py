@@ -7,6 +7,7 @@ import pytest
 
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST
 from flaredb.store.replicas.byte_sample import ROW_WEIGHT, ByteSample
+from flaredb.txn import estimates
 from flaredb.txn.answers import Tally
 from flaredb.txn.commands import EstimateSize
 from flaredb.txn.reads import encoded_bounds, read_slices
@@ -69,8 +70,14 @@ class Region:
         return bytes(self.long[key])
 
     def estimate(self, low=b"", high=b""):
+        parts = [self.ask(low, high, may_stop=True)]
+        while parts[-1].rest is not None:
+            parts.append(self.ask(parts[-1].rest, high, may_stop=True))
+        return Tally(sum(part.keys for part in parts), sum(part.size_bytes for part in parts))
+
+    def ask(self, low=b"", high=b"", *, may_stop):
         sample = self.sample.of_database(*encoded_bounds(low, high, (b"", b"")))
-        slices = read_slices(EstimateSize(low, high, 9), self, sample=sample)
+        slices = read_slices(EstimateSize(low, high, 9, may_stop=may_stop), self, sample=sample)
         while True:
             try:
                 next(slices)
@@ -103,8 +110,9 @@ def drawn_region(rng):
 
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(each, marks=pytest.mark.thorough) for each in range(2, 40))])
-def test_the_estimate_is_within_a_quarter_of_the_truth(seed):
+def test_the_estimate_is_within_a_quarter_of_the_truth(seed, monkeypatch):
     rng = Random(seed)
+    monkeypatch.setattr(estimates, "STOP_BYTES", estimates.STOP_BYTES >> 7 * (seed % 2))
     region = drawn_region(rng)
     for bounds in ((b"", b""), (b"a", b"b"), (b"b", b"c"), (b"c", b""), sorted(rng.sample(sorted(region.sizes), 2))):
         region.check(*bounds)
@@ -120,6 +128,15 @@ def test_large_values_are_not_read():
     region = Region({b"%03d" % number: 8 * MIB if number % 2 else 300 for number in range(200)}, ROW_WEIGHT << 10)
     assert region.estimate() == region.truth()
     assert region.read_bytes <= 100 * 300
+
+
+@pytest.mark.parametrize("large_bytes", [0, 8 * MIB], ids=["all is read", "only the keys are counted"])
+def test_a_long_reading_stops_only_if_the_client_goes_on(large_bytes, monkeypatch):
+    monkeypatch.setattr(estimates, "STOP_BYTES", 64 * KIB)
+    region = Region({b"%05d" % n: 100 if n % 1_000 else large_bytes for n in range(9_000)}, ROW_WEIGHT << 6)
+    assert region.ask(may_stop=True).rest is not None
+    assert region.ask(may_stop=False).keys == region.estimate().keys == 9_000
+    region.check()
 
 
 def test_an_incomplete_sample_is_not_used():

@@ -13,8 +13,8 @@ from msgspec import Struct
 
 from flaredb.model import commands as raw
 from flaredb.txn import commands as txn
-from flaredb.txn.estimates import ROUND_ROWS
 from flaredb.txn.decide import keys_of, range_of
+from flaredb.txn.estimates import ROUND_ROWS
 
 
 class Access(Enum):

@@ -2,7 +2,7 @@
 
 Each key is represented by the row that holds its value. If that row is in the sample and still current, it stands for
 as many keys as the inverse of its chance to be there (Horvitz and Thompson). The same rows give the standard error, and
-a figure whose error is too large is replaced by reading. So the range that is read is small compared with its region.
+a figure whose error is too large is replaced by reading.
 """
 
 from __future__ import annotations
@@ -39,6 +39,9 @@ KEYS_MIN = 2_048
 ROUND_ROWS = 1_024
 """So many sampled rows are looked up before each check of the error."""
 
+STOP_BYTES = 16 * 1024 * 1024
+"""A request that may stop ends after reading so much, so that its client sees progress."""
+
 STEP_ROWS = 256
 
 _SMALLEST_ROW_BYTES = len(encode_key(b"")) + HEAD_BYTES
@@ -56,6 +59,7 @@ class Sample(NamedTuple):
 class _Found(NamedTuple):
     """A present key in the sample."""
 
+    key: bytes
     weight: int
     size_bytes: int
 
@@ -76,22 +80,38 @@ class _Sum:
 
 
 def estimate(
-    view: View, start: bytes, end: bytes | None, ts: int, sample: Sample | None
+    view: View, start: bytes, end: bytes | None, ts: int, sample: Sample | None, *, may_stop: bool
 ) -> Generator[int, None, Tally]:
     """Of the newest committed values in an encoded range that have not expired at ``ts``. Yields the bytes read."""
-    keys, size_bytes = (None, None) if sample is None else (yield from _from_sample(view, ts, sample))
-    if keys is not None and size_bytes is not None:
+    if sample is None:
+        return (yield from _read(view, start, end, ts, {}, may_stop))
+    found: list[_Found] = []
+    keys, size_bytes = yield from _from_sample(view, ts, sample, found)
+    if size_bytes is None:
+        return (yield from _read(view, start, end, ts, sample.history, may_stop))
+    if keys is not None:
         return Tally(keys, size_bytes)
-    keys, known = 0, {} if sample is None else sample.history
-    read_bytes = 0
+    counted = yield from _read(view, start, end, ts, None, may_stop)
+    if counted.rest is not None:
+        size_bytes = round(_sums([each for each in found if each.key < counted.rest], sample.step)[1].total)
+    return Tally(counted.keys, size_bytes, counted.rest)
+
+
+def _read(
+    view: View, start: bytes, end: bytes | None, ts: int, known: Mapping[bytes, int] | None, may_stop: bool
+) -> Generator[int, None, Tally]:
+    """``known`` has the sizes of some rows of long values. Without it, only the keys are counted."""
+    keys = size_bytes = read_bytes = 0
     while True:
         rows = list(view.scan("txn-latest", start, end, limit=STEP_ROWS))
-        yield sum(len(encoded) + len(row) for encoded, row in rows)
+        yield (step_bytes := sum([len(encoded) + len(row) for encoded, row in rows]))
         for encoded, row in rows:
+            if read_bytes > STOP_BYTES and may_stop:
+                return Tally(keys, size_bytes, decode_key(encoded))
             if not has_value(row, ts):
                 continue
             keys += 1
-            if size_bytes is not None:
+            if known is None:
                 continue
             if row[0] not in LONG_KINDS:
                 value_bytes = len(value_of(view, encoded, row) or b"")
@@ -99,14 +119,17 @@ def estimate(
                 value_bytes = known[place] - len(place)
             else:
                 yield (value_bytes := len(value_of(view, encoded, row) or b""))
-            read_bytes += len(decode_key(encoded)) + value_bytes
+                read_bytes += value_bytes
+            size_bytes += len(decode_key(encoded)) + value_bytes
         if len(rows) < STEP_ROWS:
-            return Tally(keys, read_bytes if size_bytes is None else size_bytes)
-        start = rows[-1][0] + b"\x00"
+            return Tally(keys, size_bytes)
+        start, read_bytes = rows[-1][0] + b"\x00", read_bytes + step_bytes
 
 
-def _from_sample(view: View, ts: int, sample: Sample) -> Generator[int, None, tuple[int | None, int | None]]:
-    """The keys and the bytes, each None if the sample is too coarse for it.
+def _from_sample(
+    view: View, ts: int, sample: Sample, found: list[_Found]
+) -> Generator[int, None, tuple[int | None, int | None]]:
+    """The keys and the bytes, each None if the sample is too coarse for it. Adds the keys that it uses to ``found``.
 
     Each row draws the largest step at which it would stay in the sample. So the rows that are looked up first are a
     sample themselves, at the step of the next one (priority sampling).
@@ -115,7 +138,6 @@ def _from_sample(view: View, ts: int, sample: Sample) -> Generator[int, None, tu
     rows = [(key, key, size) for key, size in sample.latest.items()]
     rows += [(key[:-SUFFIX_BYTES], key, size) for key, size in sample.history.items() if is_value_key(key)]
     waiting = sorted((max(row[2] + sample.row_weight, sample.step) / (1 - rng.random()), *row) for row in rows)
-    found: list[_Found] = []
     result: tuple[int | None, int | None] = None, None
     while waiting and None in result:
         batch, waiting = sorted(each[1:] for each in waiting[-ROUND_ROWS:]), waiting[:-ROUND_ROWS]
@@ -124,7 +146,8 @@ def _from_sample(view: View, ts: int, sample: Sample) -> Generator[int, None, tu
             latest = view.multi_get("txn-latest", [encoded for encoded, _, _ in some])
             for (encoded, key, size), row in zip(some, latest, strict=True):
                 if (value_bytes := _held_bytes(view, ts, encoded, row, key, size)) is not None:
-                    found.append(_Found(size + sample.row_weight, len(decode_key(encoded)) + value_bytes))
+                    plain = decode_key(encoded)
+                    found.append(_Found(plain, size + sample.row_weight, len(plain) + value_bytes))
             yield sum(len(encoded) + HEAD_BYTES for encoded, _, _ in some)
         result = _extrapolate(found, waiting[-1][0] if waiting else sample.step, sample.row_weight)
     return result
@@ -139,12 +162,17 @@ def _held_bytes(view: View, ts: int, encoded: bytes, latest: bytes | None, key: 
     return len(value_of(view, encoded, latest) or b"") if key == encoded else None
 
 
-def _extrapolate(found: list[_Found], step: float, row_weight: int) -> tuple[int | None, int | None]:
+def _sums(found: list[_Found], step: float) -> tuple[_Sum, _Sum]:
     keys, size_bytes = _Sum(), _Sum()
     for each in found:
         stands_for = max(step / each.weight, 1)
         keys.add(1, stands_for)
         size_bytes.add(each.size_bytes, stands_for)
+    return keys, size_bytes
+
+
+def _extrapolate(found: list[_Found], step: float, row_weight: int) -> tuple[int | None, int | None]:
+    keys, size_bytes = _sums(found, step)
     if keys.total < KEYS_MIN:
         return None, None
     return keys.if_accurate(step / (_SMALLEST_ROW_BYTES + row_weight)), size_bytes.if_accurate(step)

@@ -171,7 +171,9 @@ def read_slices(
     return (yield from _page(_scan(command, view, region, answer, wanted), answer, wanted, command.page_bytes, step))
 
 
-def _query(command: RangeQuery, view: View, region: _Bounds, sample: Sample | None) -> Generator[int, None, PairsAnswer]:
+def _query(
+    command: RangeQuery, view: View, region: _Bounds, sample: Sample | None
+) -> Generator[int, None, PairsAnswer]:
     if isinstance(command, ListEntries):
         batch_get = partial(read_slices, view=view)
         answer = yield from list_entries(command, region, partial(_scan_each, view), batch_get)
@@ -181,7 +183,8 @@ def _query(command: RangeQuery, view: View, region: _Bounds, sample: Sample | No
         return (yield from _count(command, view, region))
     if isinstance(command, EstimateSize):
         bounds = encoded_bounds(command.start_key, command.end_key, region)
-        return PairsAnswer([], tally=(yield from estimate(view, *bounds, judged_at(command), sample)))
+        tally = yield from estimate(view, *bounds, judged_at(command), sample, may_stop=command.may_stop)
+        return PairsAnswer([], tally=tally)
     assert isinstance(command, CheckReads), command
     return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
 

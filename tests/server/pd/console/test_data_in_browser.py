@@ -85,8 +85,8 @@ async def test_a_directory_is_browsed_with_the_keyboard(browser: Browser, tmp_pa
         await browser.run("history.back()")
         await browser.until(f"{KEYS}[0] == 'stock/000'")
         await browser.until("document.querySelector('#total').textContent.startsWith('About 120 keys')")
-        await tab_to(browser, "Count exactly")
-        await browser.until("document.querySelector('#total').textContent == 'Exactly 120 keys.'")
+        await tab_to(browser, "Count keys exactly")
+        await browser.until("document.querySelector('#total').textContent.startsWith('Exactly 120 keys, about ')")
 
         await declare(db).put_many([issue(1, slug=MARKUP), issue(2, slug=None)])
         await tab_to(browser, "All keys")

@@ -125,6 +125,13 @@ def test_the_rows_under_a_range_delete_do_not_count():
             assert (before.count(), db.count(), db.estimate_size()) == (5_000, 21, flaredb.RangeSize(21, 105))
 
 
+def test_an_estimate_goes_on_where_the_store_has_stopped(monkeypatch):
+    monkeypatch.setattr("flaredb.txn.estimates.STOP_BYTES", 1_000)
+    with MemoryDatabase() as db:
+        db.put_many({b"%03d" % number: bytes(300) for number in range(50)})
+        assert db.estimate_size() == flaredb.RangeSize(50, 50 * 303)
+
+
 @on_tikv
 def test_on_tikv_a_count_scans_and_there_is_no_estimate(db, store):
     assert (db.count(), db.count(), store.questions) == (100, 100, 1)
