@@ -133,7 +133,7 @@ def test_large_values_are_not_read():
 @pytest.mark.parametrize("large_bytes", [0, 8 * MIB], ids=["all is read", "only the keys are counted"])
 def test_a_long_reading_stops_only_if_the_client_goes_on(large_bytes, monkeypatch):
     monkeypatch.setattr(estimates, "STOP_BYTES", 64 * KIB)
-    region = Region({b"%05d" % n: 100 if n % 1_000 else large_bytes for n in range(9_000)}, ROW_WEIGHT << 6)
+    region = Region({b"%05d" % n: 100 if n % 1_000 else large_bytes for n in range(9_000)}, ROW_WEIGHT << 9)
     assert region.ask(may_stop=True).rest is not None
     assert region.ask(may_stop=False).keys == region.estimate().keys == 9_000
     region.check()
