@@ -35,7 +35,8 @@ class Bucket:
         self.objects.pop(asked["Key"], None)
 
     def list_objects_v2(self, **asked):
-        return {"Contents": [{"Key": key} for key in sorted(self.objects) if key.startswith(asked["Prefix"])]}
+        keys = [{"Key": key} for key in sorted(self.objects) if key.startswith(asked["Prefix"])]
+        return {"Contents": keys, "IsTruncated": False}
 
     def archive(self):
         self.objects = dict.fromkeys(self.objects)

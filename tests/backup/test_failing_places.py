@@ -189,7 +189,7 @@ def test_objects_that_a_lifecycle_rule_may_delete_are_written_again(days, expire
 
 def bucket_with(data, days=0):
     listed = {"Key": chunk_name(DIGEST), "LastModified": datetime.now(UTC) - timedelta(days)}
-    client, storage = bucket({"Contents": [listed]})
+    client, storage = bucket({"Contents": [listed], "IsTruncated": False})
     client.get_object.return_value = {"Body": io.BytesIO(pack_chunk(data))}
     return client, storage
 
@@ -204,7 +204,7 @@ def test_a_listing_has_all_pages():
     client, storage = bucket()
     pages = {
         None: {"Contents": [{"Key": "log/a"}], "IsTruncated": True, "NextContinuationToken": "next"},
-        "next": {"Contents": [{"Key": "log/b"}]},
+        "next": {"Contents": [{"Key": "log/b"}], "IsTruncated": False},
     }
     client.list_objects_v2.side_effect = lambda **asked: pages[asked.get("ContinuationToken")]
     assert [*storage.names("log/")] == ["log/a", "log/b"]

@@ -108,7 +108,7 @@ class S3Storage:
                 if "LastModified" in item and name.startswith(CHUNKS):
                     self._written_s[name] = item["LastModified"].timestamp()
                 yield name
-            if not page.get("IsTruncated"):
+            if page.get("IsTruncated") is False:  # a gateway may answer with an empty page
                 return
             if page.get("NextContinuationToken") in (None, "", asked.get("ContinuationToken")):
                 raise StorageError(f"s3://{self._bucket}/{failure} to its end")
@@ -133,6 +133,7 @@ class S3Storage:
         self, subject: str, send: Callable[[Any], Any], missing: type[StorageError] = FileMissing, first: int = 0
     ) -> Any:
         from botocore.exceptions import BotoCoreError, ClientError, IncompleteReadError, ResponseStreamingError
+        from botocore.parsers import ResponseParserError
         from urllib3.exceptions import HTTPError
 
         def broke_off(error: Exception) -> bool:
@@ -142,7 +143,7 @@ class S3Storage:
         for client in self._clients[first:]:
             try:
                 return retried(partial(send, client), broke_off) if client is self._clients[-1] else send(client)
-            except (BotoCoreError, ClientError, HTTPError) as error:
+            except (BotoCoreError, ClientError, HTTPError, ResponseParserError) as error:
                 code, text = _code_of(error), f"s3://{self._bucket}/{subject}"
                 if code == "InvalidObjectState":
                     raise FileArchived(f"{text} is archived, and must be retrieved before it can be read") from error
