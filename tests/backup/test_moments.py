@@ -85,7 +85,7 @@ def test_each_moment_equals_its_snapshot(shop, db, tmp_path):
         assert "raw data is only in periodic backups, and was left alone" in told
     shop.backup("restore", tmp_path, "--as-of", moments[1][0], "--replace", *PREFIX)
     assert with_times(shop) == moments[1][1]
-    assert "--as-of latest" in shop.backup("restore", tmp_path, "--replace")
+    assert "--as-of latest" in shop.backup("restore", tmp_path, "--replace", code=1)
     shop.wipe()
     told = json.loads(shop.backup("restore", tmp_path, "--as-of", "latest", "-o", "json"))
     assert (with_times(shop), shop.db.get(b"plain"), told["timestamp"]) == (moments[2][1], b"base", log.until)
@@ -180,7 +180,7 @@ def test_a_log_that_lacks_its_first_segments_is_reported(shop, db, tmp_path):
     assert "lacks the changes that follow backup" in shop.backup("verify", tmp_path, code=65)
     assert "name that backup" in shop.backup(*latest, "--replace", code=65)
     assert with_times(shop) == pairs
-    assert "later changes cannot be restored" in shop.backup(*latest, "--into-prefix", "then/")
+    assert "are missing after" in shop.backup(*latest, "--into-prefix", "then/", code=65)
     shop.backup(*latest, "--replace", json.loads(shop.backup("show", tmp_path, "-o", "json"))["id"])
     assert shop.committed() == {b"order/1": b"1"}
 

@@ -58,14 +58,8 @@ def test_an_unfinished_restore_shows_until_it_is_repeated(shop, old):
     assert "restore" not in status(shop), "one that was refused has not begun"
 
 
-def test_a_restore_into_another_cluster_says_what_it_has_left_out(shop, old):
-    assert "rights, limits and backups are off" in shop.backup("restore", old / "all")
-
-
 def test_an_unfinished_restore_is_abandoned(shop, old, tmp_path):
     kill_restore(shop, old / "all", *PREFIX, "--into-prefix", "then/")
-    assert "may lack rows" in shop.backup("create", tmp_path / "new")
-    assert "may lack rows" not in shop.backup("create", tmp_path / "new", *PREFIX)
     assert "then/" not in shop.backup("abandon", *PREFIX)
     assert "then/" in shop.backup("abandon")
     assert "restore" not in status(shop)

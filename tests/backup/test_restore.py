@@ -23,9 +23,11 @@ from flaredb.backup.upkeep import keep_newest
 from flaredb.errors import ConflictError, WatchLostError
 from flaredb.local.waiting import wait_until
 from flaredb.model.commands import DATA_CFS
+from flaredb.model.restores import Restore
 from flaredb.model.timestamps import LOGICAL_BITS, Offset
 from flaredb.rpc.admin import RefusedForNow, StoreAdmin
 from flaredb.rpc.pd import PdClient
+from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
 from flaredb.wire.admin import WriteFamilies
 from tests.backup.shop import CENTURY_S, LONG, ORDERS, OTHERS, RAW, SPLIT_KEYS, die, fill
@@ -97,6 +99,7 @@ def shop(cluster):
         shop = Shop(cluster, db)
         shop.wipe()
         yield shop
+        Pd(cluster.url).post("/backups/restores", {"restore": Restore("", ""), "is_over": True})
 
 
 @pytest.fixture
@@ -120,12 +123,14 @@ def test_a_backup_of_0_2(shop, old):
 
 def test_outcomes_that_an_old_range_backup_lacks_are_not_guessed(shop, old):
     shop.db.put(b"order/new", b"stays")
-    told = shop.backup("restore", old / "orders", "--replace", code=1)
+    told = shop.backup("restore", old / "orders", *PREFIX, "--replace", code=1)
     assert "outcome of 5 of its transactions" in told
     assert "order/1" in told
     assert dict(shop.db.scan()) == {b"order/new": b"stays"}
     for choice, numbers in (("rollback", (0, 6, 7)), ("commit", range(8))):
-        assert f"assuming {choice}" in shop.backup("restore", old / "orders", "--replace", "--undecided", choice)
+        assert f"assuming {choice}" in shop.backup(
+            "restore", old / "orders", *PREFIX, "--replace", "--undecided", choice
+        )
         assert shop.committed() == {b"order/%d" % number: LONG for number in numbers}
 
 
@@ -175,7 +180,7 @@ def test_a_range_without_locks_is_backed_up_without_keeping_the_rest_of_its_regi
     monkeypatch.undo()
     shop.backup("create", tmp_path, *PREFIX)
     shop.wipe()
-    shop.backup("restore", tmp_path)
+    shop.backup("restore", tmp_path, *PREFIX)
     assert shop.committed() == {b"order/0": LONG, b"order/1": LONG}
 
 
@@ -184,10 +189,10 @@ def test_the_cluster_is_asked_for_what_an_old_range_backup_lacks(shop, tmp_path)
     shop.backup("create", tmp_path, *PREFIX)
     rewrite(tmp_path, outcomes=[])
     assert shop.committed() == ORDERS | OTHERS
-    assert "the cluster's records decide" in shop.backup("restore", tmp_path, "--replace")
+    assert "the cluster's records decide" in shop.backup("restore", tmp_path, *PREFIX, "--replace")
     assert shop.committed() == ORDERS | OTHERS
     shop.wipe()
-    assert "--undecided" in shop.backup("restore", tmp_path, code=1)
+    assert "--undecided" in shop.backup("restore", tmp_path, *PREFIX, code=1)
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -202,9 +207,9 @@ def test_a_commit_just_after_an_old_range_backup_does_not_come_back_in_part(shop
         rewrite(tmp_path, versions_until=shop.now_ts())
     if is_gone:
         shop.wipe(b"order/")
-        assert "--undecided" in shop.backup("restore", tmp_path, "--replace", code=1)
+        assert "--undecided" in shop.backup("restore", tmp_path, *PREFIX, "--replace", code=1)
     else:
-        shop.backup("restore", tmp_path, "--replace")
+        shop.backup("restore", tmp_path, *PREFIX, "--replace")
     assert shop.committed() == {b"account/1": LONG} | ({} if is_gone else {b"order/0": b"before"})
 
 
@@ -244,6 +249,7 @@ def test_as_of_refuses_the_versions_that_an_earlier_restore_did_not_bring(shop, 
             rewrite(tmp_path, **{"versions_since": shop.now_ts()} if cause == "collected" else {"cluster_id": 1})
         source = ("--cluster", 1) if cause == "another cluster" else ()
         shop.backup("restore", tmp_path, *PREFIX, *source, "--replace", code=int(cause == "interrupted"))
+    shop.backup("abandon")
     shop.backup("create", tmp_path)
     assert "an earlier restore" in shop.backup("restore", tmp_path, *own, "--replace", "--as-of", moment, code=1)
 
@@ -404,7 +410,7 @@ def test_a_range_is_not_replaced_with_nothing(shop, tmp_path, left):
     if left.startswith("expired"):
         assert wait_until(lambda: shop.db.get(b"order/1") is None and b"order/1" not in shop.committed(), HANG_S)
     shop.wipe(b"order/")
-    assert useful in shop.backup("restore", tmp_path, *PREFIX)
+    assert useful in shop.backup("restore", tmp_path, *PREFIX, code=1)
     shop.write(b"new")
     told = shop.backup("restore", tmp_path, *PREFIX, "--replace", code=1)
     assert f"backup {useless} has no live row" in told

@@ -38,7 +38,7 @@ def restore(place: str, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Ran]:
         return Told(3, 9)
 
     monkeypatch.setattr("flaredb.cli.backup.restore.run_with_pd", run_with_pd)
-    for name in ("_note_succession", "_warn_of_damage"):
+    for name in ("protection_for", "_note_succession", "_warn_of_damage"):
         monkeypatch.setattr(f"flaredb.cli.backup.restore.{name}", lambda *_: None)
     return lambda *arguments: run("backup", "restore", place, *arguments)
 
@@ -57,17 +57,9 @@ def test_an_empty_variable_is_not_taken_for_everything(place: str, bounds: list[
         assert (ran.code, "does not name a range" in ran.err) == (2, True), ran
 
 
-def test_nothing_is_replaced_by_an_empty_backup(restore: Callable[..., Ran]) -> None:
-    ran = restore("--replace")
-    assert (ran.code, "backup 3 is empty: --replace would only delete" in ran.err) == (1, True)
-
-
-def test_a_restore_says_what_the_backup_lacks(restore: Callable[..., Ran]) -> None:
-    lack = "has only [user/, user0)"
-    for arguments in ((), ("--start", "user/")):
-        ran = restore("2", *arguments)
-        assert (ran.code, f"backup 2 {lack}" in ran.err, f"the backup {lack}" in ran.out) == (0, True, True)
-    assert "backup 3 is empty" in restore().err
-    for chosen in (("1",), ("2", "--prefix", "user/"), ("2", "--start", "user/1", "--end", "user/2")):
+def test_a_named_backup_must_have_the_range_that_is_asked_for(restore: Callable[..., Ran]) -> None:
+    ran = restore("2", "--start", "user/")
+    assert (ran.code, "backup 2 has only [user/, user0)" in ran.err) == (1, True)
+    for chosen in (("1",), ("2",), ("2", "--prefix", "user/"), ("2", "--start", "user/1", "--end", "user/2")):
         ran = restore(*chosen)
-        assert (ran.code, ran.err, "has only" in ran.out) == (0, "", False)
+        assert (ran.code, ran.err) == (0, "")

@@ -6,13 +6,14 @@ from datetime import UTC, datetime
 
 import pytest
 
-from flaredb.model.restores import Ancestor
+from flaredb.model.restores import Ancestor, Restore
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.backups import BASE_RETRY_MS, RETRY_MS
 from flaredb.pd.cluster.messages import (
     ConfirmPlace,
     EndBackup,
     GetVersionGaps,
+    NoteRestore,
     PdError,
     RaiseTimestamps,
     ReportHistory,
@@ -125,6 +126,16 @@ def test_a_failed_backup_is_tried_again_soon() -> None:
     driver.wall_ms += RETRY_MS
     driver.ask(EndBackup(PLACE, ""))
     assert (driver.core.backups.newest.error, next_at(driver)) == ("", "Fri 25 03:00")
+
+
+def test_a_backup_that_a_restore_has_stopped_is_made_at_its_end():
+    driver = scheduled("2026-12-24T10:00Z")
+    driver.ask(NoteRestore(Restore("", ""), False))
+    driver.ask(EndBackup(PLACE, "the restore is unfinished"))
+    driver.ask(NoteRestore(Restore("", ""), False))
+    assert next_at(driver) != "now"
+    driver.ask(NoteRestore(Restore("", ""), True))
+    assert next_at(driver) == "now"
 
 
 def test_another_place_gets_a_backup_at_once() -> None:

@@ -51,10 +51,12 @@ def choose(
     cluster_id: int = 0,
     branch: int | None = None,
     target: Callable[[], History] = lambda: History(0, 0),
+    keys: tuple[bytes, bytes] = (b"", b""),
 ) -> Choice:
     """Without a moment, the newest backup. The other arguments limit the choice, and must leave no competitors.
 
     ``target`` asks for the history of the cluster that gets the rows. It is alive, so its successors compete with it.
+    ``keys``: the range that is wanted.
 
     Errors: CannotRestore, BackupDamaged, StorageError.
     """
@@ -75,7 +77,7 @@ def choose(
     if backup_id:
         windows = [each._replace(bases=[base]) for each in windows for base in each.bases if base.id == backup_id]
     if moment.kind == "latest":
-        return _latest(storage, plan, windows, newest, backup_id)
+        return _latest(storage, plan, windows, named or next(iter(plan.newest_with(*keys).values()), newest))
     found = [choice for window in windows if (choice := _in_window(storage, window, moment))]
     try:
         alone = Choice(newest, moment.timestamp(newest.timestamp_offset))
@@ -199,9 +201,8 @@ def _histories_at(
     return found or {last}
 
 
-def _latest(storage: Storage, plan: RestorePlan, windows: Sequence[Window], newest: Manifest, backup_id: str) -> Choice:
-    """The end of the last window, unless a backup of all data is newer. Raw data is that of the newest."""
-    last = newest if backup_id else next(iter(plan.newest_of_all_data().values()), newest)
+def _latest(storage: Storage, plan: RestorePlan, windows: Sequence[Window], last: Manifest) -> Choice:
+    """The end of the last window, unless the backup ``last`` is newer. Raw data is that of ``last``."""
     if not windows:
         return Choice(last)
     _check_no_copy(windows)

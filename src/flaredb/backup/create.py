@@ -41,10 +41,11 @@ from flaredb.backup.windows import end_of_log
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.commands import DATA_CFS, TXN_CFS, TXN_LATEST, TXN_LOCK
 from flaredb.model.errors import FlareDBError
+from flaredb.model.grants import Rights
 from flaredb.model.keys import rows_range
 from flaredb.model.notation import readable_range
 from flaredb.model.region import Region
-from flaredb.model.restores import Ancestor
+from flaredb.model.restores import Ancestor, Restore
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.backup import BackupDenied, BackupFailed, StoreBackup
@@ -69,6 +70,10 @@ RESTS = 3
 
 REST_S_MAX = 0.5
 """A chunk that takes long has mostly waited for a link, which costs the store nothing."""
+
+
+class RestoreUnfinished(FlareDBError):
+    """The range may hold only a part of its rows, so a backup of it must not take the place of a whole one."""
 
 
 @dataclass(slots=True)
@@ -111,6 +116,12 @@ class Options:
 
     ancestors: tuple[Ancestor, ...] = ()
     """Pre: their restores have ended."""
+
+    read_restores: Callable[[str], Sequence[Restore]] = lambda _leader: ()
+    """Called like ``read_gaps``, for the restores that are unfinished."""
+
+    read_rights: Callable[[str], Rights | None] = lambda _leader: None
+    """Called likewise."""
 
 
 @dataclass(slots=True)
@@ -155,7 +166,7 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
     A backup that fails deletes the chunks that it has written, unless its manifest may still arrive.
 
     Errors: BackupFailed if the regions have no leaders for long, or stores fail again and again; BackupDenied;
-    StorageError; PdError.
+    RestoreUnfinished; StorageError; PdError.
     """
     marker = BackupMarker(storage)
     unpublished: set[str] = set()
@@ -199,6 +210,7 @@ async def _copy_cut(pd: PdClient, copy: _Copy, cut: _Cut, backup_id: str, option
     await pd.min_ts()  # finds PD's current leader
     gaps = await asyncio.to_thread(options.read_gaps, await pd.leader())  # first: PD drops those below its safe point
     versions_since = max(await pd.gc_safe_point(), cut.safe_point)
+    rights = await asyncio.to_thread(options.read_rights, await pd.leader())
     regions, outcomes = await copy.run(cut, pd.cluster_id)
     is_base = cut.log_since >= max(versions_since, 1)  # unless the log has stopped long ago
     await pd.min_ts()
@@ -227,6 +239,7 @@ async def _copy_cut(pd: PdClient, copy: _Copy, cut: _Cut, backup_id: str, option
         is_extra=options.is_extra,
         branch=branch,
         ancestors=options.ancestors,
+        rights=rights,
         version_gaps=gaps_of_backup(gaps_in(gaps, options.start, options.end), versions_since, cut.versions_until),
     )
 
@@ -286,6 +299,7 @@ async def _try_cut(pd: PdClient, streams: Sequence[StoreBackup], options: Option
     # gone may take longer than writes can be held, so that comes first.
     connected = await asyncio.gather(*(stream.connect() for stream in streams), return_exceptions=True)
     streams = [stream for stream, error in zip(streams, connected, strict=True) if error is None]
+    await _check_no_restore(pd, options)
     created_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     cut = _Cut(versions_until=await pd.min_ts(), created_at=created_at, offset=pd.offset)
     answers = await asyncio.gather(*(stream.ask(Hold(hold_ms)) for stream in streams), return_exceptions=True)
@@ -316,7 +330,18 @@ async def _try_cut(pd: PdClient, streams: Sequence[StoreBackup], options: Option
             cut.held_ms = max(cut.held_ms, result.held_ms)
         else:
             cut.timestamp = result
+    await _check_no_restore(pd, options)
     return cut
+
+
+async def _check_no_restore(pd: PdClient, options: Options) -> None:
+    """Called on both sides of the moment, because a restore may begin or end meanwhile. Errors: RestoreUnfinished."""
+    for each in await asyncio.to_thread(options.read_restores, await pd.leader()):
+        if each.overlaps(options.start, options.end):
+            raise RestoreUnfinished(
+                f"the restore of {each.shown_range} from {each.source} is unfinished, so no backup was made. If it is "
+                'no longer running, repeat it with --replace, or give it up with "flaredb backup abandon"'
+            )
 
 
 def _part_of(stream: StoreBackup, led: Led, region: Region, process: int, options: Options) -> _Part | None:

@@ -20,6 +20,7 @@ from flaredb.model.timestamps import LOGICAL_BITS
 
 RAW, TRANSACTIONAL = "raw", "transactional"
 KINDS = (RAW, TRANSACTIONAL)
+NO_OTHER = "No backup here has any"
 
 
 def regions_of(manifest: Manifest, start: bytes, end: bytes) -> list[RegionBackup]:
@@ -66,7 +67,7 @@ def other_backup(
                     how = " at another moment" if moment != as_of else ""
                     whose = "" if histories[manifest.id] == histories[tried.id] else ", of another cluster or branch"
                     return f"The newest backup that has some{how} is {manifest.id}{whose}"
-    return "No backup here has any"
+    return NO_OTHER
 
 
 def _readable(storage: Storage) -> Iterator[Manifest]:

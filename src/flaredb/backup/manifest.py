@@ -22,7 +22,9 @@ import msgspec
 
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.engine.base import CF_EXPIRY
+from flaredb.model.commands import CLIENT_CFS
 from flaredb.model.errors import FlareDBError
+from flaredb.model.grants import Rights
 from flaredb.model.restores import Ancestor
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
@@ -173,6 +175,18 @@ class Manifest(msgspec.Struct, frozen=True):
 
     ancestors: tuple[Ancestor, ...] = ()
     """See succession.py."""
+
+    rights: Rights | None = None
+    """Those of the cluster just after the moment, without their secret. Releases before 0.12 omit and ignore it."""
+
+    def covers(self, start: bytes, end: bytes) -> bool:
+        """True if it is of all of the users' keys [start, end); an empty end is no bound."""
+        return self.start_key <= start.hex() and (not self.end_key or "" < end.hex() <= self.end_key)
+
+    @property
+    def has_raw(self) -> bool:
+        """True if it has raw data."""
+        return any(chunk.family in CLIENT_CFS for chunk in all_chunks(self))
 
     @property
     def rows(self) -> int:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from flaredb.backup.histories import History, histories_of
 from flaredb.backup.manifest import BackupDamaged, FileArchived, Manifest, backup_ids, read_manifest
-from flaredb.backup.segments import list_segments
+from flaredb.backup.segments import Segment, list_segments
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.backup.windows import Window, base_of, windows_of
 
@@ -19,7 +19,7 @@ class RestorePlan(NamedTuple):
     """Why the other manifests cannot be read. Both are in the order of their ids."""
 
     windows: list[Window]
-    has_log: bool
+    segments: list[Segment]
     histories: dict[str, History]
     """That of each backup."""
 
@@ -45,15 +45,18 @@ class RestorePlan(NamedTuple):
             raise BackupDamaged(self.damaged[last])
         return max(self.of(self.histories[last]).backups.values(), key=lambda each: (each.timestamp, each.id))
 
-    def newest_of_all_data(self) -> dict[History, Manifest]:
-        """For each history, the backup from which "latest" takes raw data, and the database if no window is later."""
-        whole = (each for each in self.backups.values() if not each.start_key + each.end_key)
+    def newest_with(self, start: bytes = b"", end: bytes = b"") -> dict[History, Manifest]:
+        """For each history, its newest backup that has all of the users' keys [start, end).
+
+        "latest" takes raw data from it, and the database if no window is later.
+        """
+        whole = (each for each in self.backups.values() if each.covers(start, end))
         return {self.histories[each.id]: each for each in sorted(whole, key=lambda each: each.timestamp)}
 
     def needed(self) -> list[Manifest]:
         """The backups that a restore may take unless it is given an id."""
         ids = {base.id for window in self.windows for base in window.bases}
-        ids.update(each.id for each in self.newest_of_all_data().values())
+        ids.update(each.id for each in self.newest_with().values())
         ids.update(self._replace(damaged={}).of(each).newest().id for each in set(self.histories.values()))
         return [self.backups[each] for each in sorted(ids)]
 
@@ -69,7 +72,8 @@ def read_plan(storage: Storage) -> RestorePlan:
             damaged[backup_id] = str(error)
             if isinstance(error, FileArchived):
                 archived.add(backup_id)
-        except FileMissing:
-            continue  # pruned meanwhile
+        except FileMissing as error:
+            if backup_id in backup_ids(storage):  # otherwise it was pruned meanwhile
+                damaged[backup_id] = str(error)
     bases = [*map(base_of, backups.values())]
-    return RestorePlan(backups, damaged, windows_of(bases, segments), bool(segments), histories_of(bases), archived)
+    return RestorePlan(backups, damaged, windows_of(bases, segments), segments, histories_of(bases), archived)

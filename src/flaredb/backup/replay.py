@@ -15,7 +15,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from flaredb.backup.last_changes import LastChanges
-from flaredb.backup.outcomes import Outcomes, Section, holds
+from flaredb.backup.outcomes import Outcomes, Section
 from flaredb.backup.segments import Change
 from flaredb.backup.selection import Selection, Write
 from flaredb.backup.storage import Storage
@@ -47,9 +47,10 @@ class Replay(NamedTuple):
 
     def read(self, storage: Storage, start: bytes, end: bytes, into: LastChanges) -> None:
         """Collect the changes of the users' keys [start, end). Errors: BackupDamaged, StorageError."""
-        for changes, ranges in read_changes(storage, self.window, self.base.since, self.ts):
-            into.add((each for each in changes if holds(start, end, each[2])) if start or end else changes)
-            into.add_ranges(each for each in ranges if (not end or each[2] < end) and (not each[3] or start < each[3]))
+        for batch in read_changes(storage, self.window, self.base.since, self.ts):
+            changes, ranges = batch.within(start, end)
+            into.add(changes)
+            into.add_ranges(ranges)
 
 
 @dataclass(slots=True)

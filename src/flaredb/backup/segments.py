@@ -2,6 +2,7 @@
 
 log/LOG/SINCE-UNTIL-COUNT       a segment: all changes of the database that were committed in (SINCE, UNTIL]
 log/LOG/pieces/SINCE-SHA256     the first changes of a segment that is too large for one file
+log/rights/CLUSTER-BRANCH-TS    the rights of that history, as they were found at a timestamp
 
 A segment states a fact about the cluster. So segments may overlap, and it does not matter who wrote them.
 """
@@ -17,11 +18,15 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from flaredb.backup.manifest import BackupDamaged, pack_chunk
+from flaredb.backup.outcomes import holds
 from flaredb.backup.storage import Storage
+from flaredb.model.grants import Rights
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.txn.commits import DeletedRange
 
 LOGS = "log/"
+RIGHTS = f"{LOGS}rights/"
+RIGHTS_FORMAT = 1
 LOG_FORMAT = 2
 KEYS_FORMAT = 1
 """That of a file without range deletes."""
@@ -36,6 +41,7 @@ T = TypeVar("T")
 
 _SEGMENT = re.compile(r"log/([^/]+)/(\d{20})-(\d{20})-(\d+)")
 _PIECE = re.compile(r"log/([^/]+)/pieces/(\d{20})-\w+")
+_RIGHTS = re.compile(RIGHTS + r"(\d+)-(\d+)-(\d{20})")
 _DIGEST_BYTES = 32
 
 
@@ -79,6 +85,12 @@ class Batch(NamedTuple):
         """What was committed in (since, until]."""
         changes = [each for each in self.changes if since < each[0] <= until]
         return Batch(changes, [each for each in self.ranges if since < each[0] <= until])
+
+    def within(self, start: bytes, end: bytes) -> Batch:
+        """What concerns the users' keys [start, end)."""
+        changes = [each for each in self.changes if holds(start, end, each[2])] if start or end else self.changes
+        ranges = [each for each in self.ranges if (not end or each[2] < end) and (not each[3] or start < each[3])]
+        return Batch(changes, ranges)
 
 
 def new_log_id(cluster_id: int, ts: int) -> str:
@@ -158,6 +170,24 @@ def read_segment(storage: Storage, segment: Segment) -> Iterator[Batch]:
             raise BackupDamaged(f"{name} is damaged: its checksum does not match")
         yield Batch(_unpack(name, data, list[Change]), [])
     yield Batch(content.changes, content.ranges)
+
+
+def write_rights(storage: Storage, history: tuple[int, int], ts: int, rights: Rights) -> None:
+    """Note the rights that a branch of a cluster has from ``ts`` on. Errors: StorageError."""
+    storage.put(f"{RIGHTS}{history[0]}-{history[1]}-{ts:020d}", _pack(rights, RIGHTS_FORMAT))
+
+
+def list_rights(storage: Storage) -> dict[tuple[int, int], dict[int, str]]:
+    """The files of rights by cluster and branch, and then by timestamp. Errors: StorageError."""
+    found: dict[tuple[int, int], dict[int, str]] = {}
+    for match in filter(None, map(_RIGHTS.fullmatch, storage.names(RIGHTS))):
+        found.setdefault((int(match[1]), int(match[2])), {})[int(match[3])] = match[0]
+    return found
+
+
+def read_rights(storage: Storage, name: str) -> Rights:
+    """Errors: StorageError, BackupDamaged."""
+    return _unpack(name, storage.get(name), Rights)
 
 
 def _pack(content: object, file_format: int) -> bytes:

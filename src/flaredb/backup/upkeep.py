@@ -24,7 +24,7 @@ from flaredb.backup.manifest import (
 )
 from flaredb.backup.markers import PRUNING, listing_with, running_backups, unique_name
 from flaredb.backup.markers import RUNNING_S_MAX as RUNNING_S_MAX
-from flaredb.backup.segments import list_segments, read_segment
+from flaredb.backup.segments import list_rights, list_segments, read_rights, read_segment
 from flaredb.backup.storage import FileMissing, Storage, StorageError
 from flaredb.backup.windows import base_of, unbroken
 
@@ -75,6 +75,11 @@ def verify_logs(storage: Storage, log: str = "", since: int = 0) -> list[str]:
         except FileMissing as error:
             if segment in list_segments(storage, segment.log):  # otherwise it was joined or pruned meanwhile
                 wrong.append(str(error))
+    for files in () if log else list_rights(storage).values():
+        try:
+            read_rights(storage, files[max(files)])
+        except BackupDamaged as error:
+            wrong.append(str(error))
     return wrong
 
 

@@ -37,6 +37,10 @@ class Restore(NamedTuple):
         reaches = not self.end_key or "" < other.end_key <= self.end_key
         return self.start_key <= other.start_key and reaches and self.has_raw >= other.has_raw
 
+    def overlaps(self, start: bytes, end: bytes) -> bool:
+        """True if it concerns any of the users' keys [start, end)."""
+        return (not end or self.start_key < end.hex()) and (not self.end_key or start.hex() < self.end_key)
+
 
 class Ancestor(NamedTuple):
     """The part of a history of backups that a cluster continues, because it was restored from there (ADR 90)."""

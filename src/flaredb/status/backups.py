@@ -69,7 +69,7 @@ def restore_troubles(facts: BackupFacts) -> list[str]:
 def restore_notes(facts: BackupFacts) -> list[str]:
     """What to do about each unfinished restore."""
     return [
-        f"The restore of {each} is unfinished, so rows may be missing. If it is no longer running, repeat it with "
-        '--replace, or give it up with "flaredb backup abandon".'
+        f"The restore of {each} is unfinished, so rows may be missing, and their backups are refused. If it is no "
+        'longer running, repeat it with --replace, or give it up with "flaredb backup abandon".'
         for each in facts.unfinished_restores
     ]

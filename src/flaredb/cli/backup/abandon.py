@@ -15,9 +15,10 @@ from flaredb.model.restores import Restore
 @range_options
 @pass_session
 def abandon(session: Session, bounds: Bounds) -> None:
-    """Remove unfinished restores from "flaredb status": all, or those within a range.
+    """Give up unfinished restores: all, or those within a range.
 
-    Use it if you will not repeat them. It neither stops a running restore nor deletes the rows that were written.
+    Use it if you will not repeat them. The rows that they wrote stay, and backups of their ranges are made again, which
+    in time replace the earlier ones. It does not stop a running restore.
     """
     start, end = bounds_of(bounds)
     session.pd.backups()  # fails at once if the address is wrong

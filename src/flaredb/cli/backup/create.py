@@ -13,8 +13,9 @@ from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import Manifest, backup_ids, known_chunks
 from flaredb.backup.storage import LocationFull, Storage, StorageError, open_storage
 from flaredb.backup.upkeep import keep_last_good, keep_newest
-from flaredb.cli.backup.gaps import ask_members, read_gaps
+from flaredb.cli.backup.gaps import read_gaps, read_restores
 from flaredb.cli.backup.location import OwnBranch, owned
+from flaredb.cli.backup.rights import rights_in_force
 from flaredb.cli.backup.running import bounds_of, run_with_pd, shown_size, warn
 from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
@@ -46,10 +47,10 @@ from flaredb.status.pd_http import PdRefused, PdUnreachable
 def create(
     session: Session, place: str, bounds: Bounds, rate: str | None, keep: int | None, base_of: str, extra: bool
 ) -> None:
-    """Back up all data as of one moment. Writes pause for a few milliseconds, and reads continue.
+    """Back up all data and the rights as of one moment. Writes pause for a few milliseconds, and reads continue.
 
     To have PD make backups on a schedule, run `flaredb ctl config set backup-place PLACE`. If you also set
-    backup-window, PD backs up every commit of the database within seconds. That does not cover raw data.
+    backup-window, PD backs up every commit of the database within seconds.
     """
     end_with_parent()
     low, high = bounds_of(bounds)
@@ -67,17 +68,26 @@ def create(
         source = History(cluster_id, own.branch), low.hex(), high.hex()
         return _prune_before(storage, source, writer.window_since, count)
 
-    restores = ask_members(session.pd, leader, lambda members: members.backups().restores)
     gone: list[str] = []
     with Progress("backed up", "row") as progress:
 
         def tell(told: Told) -> None:
             progress.tell(told.rows, size=shown_size(told.size_bytes))  # long values are copied after their rows
 
-        gaps = partial(read_gaps, session.pd)
-        warn_once = cache(warn)  # every attempt can fail in the same way
         options = Options(
-            low, high, rate_bytes, __version__, tell, warn_once, gaps, base_of, extra, own.claim, own.ancestors
+            low,
+            high,
+            rate_bytes,
+            __version__,
+            tell,
+            cache(warn),  # every attempt can fail in the same way
+            partial(read_gaps, session.pd),
+            base_of,
+            extra,
+            own.claim,
+            own.ancestors,
+            partial(read_restores, session.pd),
+            partial(rights_in_force, session.pd),
         )
         attempt = partial(run_with_pd, session, lambda pd: create_backup(pd, storage, options), tidies_up=True)
         try:
@@ -95,9 +105,6 @@ def create(
                 prune_before(keep)
             raise
         summary = progress.summary(manifest.rows)
-    for each in restores:
-        if (not high or each.start_key < high.hex()) and (not each.end_key or low.hex() < each.end_key):
-            warn(f"the restore of {each.shown_range} was unfinished, so this backup may lack rows")
     if not low and not high:
         _tell_pd(session, manifest.timestamp)
     gone += _prune(storage, manifest, keep) if keep is not None else []

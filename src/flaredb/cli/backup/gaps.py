@@ -33,6 +33,11 @@ def note_restore(pd: Pd, leader: str, restore: Restore, is_over: bool) -> list[R
     return [Restore(*each) for each in ask_members(pd, leader, lambda members: members.post("/backups/restores", body))]
 
 
+def read_restores(pd: Pd, leader: str) -> list[Restore]:
+    """Those that are unfinished. Errors: PdUnreachable, PdRefused."""
+    return [*ask_members(pd, leader, lambda members: members.backups().restores)]
+
+
 def is_logged(pd: Pd, leader: str) -> bool:
     """True if the cluster has a continuous backup. Errors: PdUnreachable, PdRefused."""
     return bool(ask_members(pd, leader, lambda members: members.backups().window_s))

@@ -78,12 +78,9 @@ def list_backups(session: Session, place: str) -> None:
             + f": {since} to {until}"
             for window, (since, until) in spans
         ]
-        table.note = "\n".join(
-            [
-                *lines,
-                "The database can be restored to any moment in a window. Raw data is only in the periodic backups.",
-            ]
-        )
+        has_raw = any(each.has_raw for each in plan.backups.values())
+        raw_note = " Raw data is only in the periodic backups." * has_raw
+        table.note = "\n".join([*lines, f"The database can be restored to any moment in a window.{raw_note}"])
     if has_fork:
         table.columns = [*table.columns, Column("branch", True)]
         table.rows = [[*row, branches.get(row[0], "")] for row in table.rows]
@@ -183,11 +180,11 @@ def verify(session: Session, place: str, backup_id: str) -> None:
             _verify_chunks(storage, each, seen, tell)
     find_backup(storage, manifest.id)
     wrong = []
-    if plan and plan.has_log:  # a damaged manifest may be that of a base
+    if plan and plan.segments:  # a damaged manifest may be that of a base
         damage = [text for each, text in plan.damaged.items() if each not in plan.archived]
         wrong = [*damage, *verify_logs(storage)] or [
             f"log/{each.log} lacks the changes that follow backup {each.id}"  # pruning never deletes those
-            for each in plan.newest_of_all_data().values()
+            for each in plan.newest_with().values()
             if has_hole_after(storage, each.log, base_of(each).since)
         ]
     elif manifest.log:

@@ -192,7 +192,12 @@ class BackupSchedule:
         self._save_own(used_place=self.place, is_copy=False)
         if call.is_empty and self.newest.ended_at_ms:
             self._forget()
-        elif self.newest.error:  # it is repeated at once
+        else:
+            self.retry()
+
+    def retry(self) -> None:
+        """Have a backup that has failed repeated at once."""
+        if self.newest.error:
             self._save_newest(BackupRecord())
 
     def _forget(self, keeps_claim: bool = False) -> None:
