@@ -35,7 +35,7 @@ def test_the_newest_and_the_next_are_named(facts: BackupFacts, sentence: str) ->
         (BackupFacts(5 * HOUR_S, is_known=True, database_loss_s=5 * HOUR_S), "the writes of the last 5 h."),
         (
             BackupFacts(5 * HOUR_S, "/b", is_known=True, window_s=HOUR_S, database_loss_s=2),
-            "the writes of the last 2 s.",
+            "the last 2 s of the database.",
         ),
         (
             BackupFacts(5 * HOUR_S, "/b", is_known=True, window_s=HOUR_S, database_loss_s=2, has_raw=True),

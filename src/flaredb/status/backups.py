@@ -21,10 +21,10 @@ def _loss_sentence(facts: BackupFacts) -> str:
     if database_s is None:
         advice = "" if facts.place else ": there is no backup (flaredb ctl config set backup-place PLACE)"
         return f"A disaster now would lose everything{advice}."
-    if database_s == raw_s or not facts.has_raw:
+    if database_s == raw_s:
         return f"A disaster now would lose the writes of the last {ago(database_s)}."
     raw = "all raw data" if raw_s is None else f"{ago(raw_s)} of raw data"
-    return f"A disaster now would lose the last {ago(database_s)} of the database, and {raw}."
+    return f"A disaster now would lose the last {ago(database_s)} of the database{f', and {raw}' * facts.has_raw}."
 
 
 def _schedule_sentence(facts: BackupFacts) -> str:
