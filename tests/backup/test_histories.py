@@ -135,7 +135,8 @@ def test_list_show_and_verify_tell_of_both(storage, tmp_path):
         ({"claims": (ts(1),), "log": LOG, "claimed_ts": ts(2)}, True),
         ({"claims": (ts(5),)}, True),
         ({"claims": tuple(range(ts(5), ts(5) + CLAIMS_MAX))}, False),
-        ({"branch": FORK}, False),
+        ({"branch": FORK, "claims": ()}, False),
+        ({}, False),
     ],
 )
 def test_a_writer_is_behind_if_its_branch_has_what_pd_does_not_know(storage, known, is_behind):

@@ -63,6 +63,8 @@ class ForkCheck:
         now = ask_again() or writer
         if any(each.log == now.log and each.until > now.claimed_ts for each in segments):
             return True
+        if now.claims is None:
+            return False
         forgotten_ts = min(now.claims) if len(now.claims) >= CLAIMS_MAX else 0
         return any(
             (each.cluster_id, each.branch) == (now.cluster_id, now.branch)

@@ -139,8 +139,8 @@ class BackupWriter(msgspec.Struct, frozen=True):
 
     is_copy: bool = False
     branch: int = 0
-    claims: tuple[int, ...] = ()
-    """See TimelineRecord."""
+    claims: tuple[int, ...] | None = None
+    """See TimelineRecord. None: the process does not know them, so it cannot tell which backups are foreign."""
 
     acknowledged_ts: int = 0
     """0 unless the branch is a fork, and that is acknowledged."""
