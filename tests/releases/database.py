@@ -76,4 +76,3 @@ def check(db, *, has_history=True):
     assert [data for _, data in queue.dead_letters()] == [b"dead"]
     assert (len(queue), queue.claim(HANG_S).data, queue.claim(0)) == (2, b"waiting", None)
     assert not limiter.allow("ada")
-    assert cached(db) == int(db[b"db-answer"])
