@@ -52,12 +52,13 @@ def test_it_goes_on_through_a_failover_and_takes_a_base_after_a_restore(tmp_path
         assert wait_until(lambda: (known := pd.backups()).saved_until_s > known.newest_at_s, HANG_S)
         backups = json.loads(flaredb(cluster, "status", "-o", "json", code=1))["backups"]
         assert backups["database_loss_s"] < backups["newest_s_ago"]
-        assert "of raw data" in backups["sentence"]
-        assert len(backup_ids(storage)) == 1
+        assert "of the database." in backups["sentence"]
+        (base,) = backup_ids(storage)
 
         flaredb(cluster, "backup", "restore", place, "--prefix", "old", "--replace")
         assert saved().since == find_windows(storage)[0].since, "the restore of a part is in the log"
-        flaredb(cluster, "backup", "restore", place, "--replace")
+        assert base in flaredb(cluster, "backup", "restore", place, "--replace", code=1)
+        flaredb(cluster, "backup", "restore", place, base, "--replace")
         last = saved()
         assert find_windows(storage)[0].until < last.since
         flaredb(cluster, "backup", "verify", place)
