@@ -95,7 +95,9 @@ def test_a_backup_has_the_delete_if_its_primary_had_committed(filled, tmp_path, 
     delete_range(filled.cluster.address, START, END, *PRIMARY, until)
     filled.backup("create", tmp_path, *bounds)
     filled.wipe()
-    filled.backup("restore", tmp_path, *bounds)
+    has_no_row = bool(bounds) and until != "prewritten"
+    told = filled.backup("restore", tmp_path, *bounds, code=int(has_no_row))
+    assert ("no live row" in told) == has_no_row
     expected = KEPT | (DOOMED if until == "prewritten" else PRIMARY)
     assert filled.committed() == {key: value for key, value in expected.items() if not bounds or key == b"note/1"}
 
