@@ -13,7 +13,7 @@ import pytest
 
 import flaredb
 from flaredb.client.options import client_options
-from flaredb.model.releases import OLDEST_RELEASE, version_numbers
+from flaredb.model.releases import OLDEST_RELEASE, RELEASE, version_numbers
 from tests.releases.commits import LAST
 from tests.tidy.sources import ROOT
 
@@ -89,6 +89,7 @@ def test_the_record_has_documented_names_of_every_kind_and_no_internal_ones():
 def test_this_release_has_a_number_of_its_own_and_serves_only_the_last():
     assert f'version = "{flaredb.__version__}"' in (ROOT / "pyproject.toml").read_text()
     assert version_numbers(flaredb.__version__) > version_numbers(LAST), "that version is released: raise the number"
+    assert flaredb.__version__.startswith(f"{RELEASE}.")
     assert LAST.startswith(f"{OLDEST_RELEASE}."), "delete the gates of the release before, and raise OLDEST_RELEASE"
 
 

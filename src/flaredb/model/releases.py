@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 
+RELEASE = "0.12"
+"""This release, as a client names it to the stores."""
+
 OLDEST_RELEASE = "0.11"
 """The release before this one. Processes of earlier ones are refused."""
 
