@@ -8,6 +8,7 @@ import pytest
 
 from flaredb.pd.cluster.messages import AllocIds, TakeTimestamps, Timestamps
 from flaredb.pd_member.messages import TransferLeadership
+from flaredb.store.reads.leases import ClientClock
 from tests.pd_member.rig import Group
 
 
@@ -23,26 +24,20 @@ def distant_group(round_trip_ms: int) -> Group:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("round_trip_ms", [0, 130, 220, 300])
-@pytest.mark.parametrize("pause_ms", [20, 7_000])
-def test_no_timestamp_waits_for_another_member(round_trip_ms: int, pause_ms: int) -> None:
-    group, rng = distant_group(round_trip_ms), Random(1)
-    leader = group.await_leader()
+@pytest.mark.parametrize("pause_ms", [20, 1_000])
+def test_no_stamped_timestamp_waits_for_another_member(round_trip_ms: int, pause_ms: int) -> None:
+    """Not even beside calls that do."""
+    group, rng, clock = distant_group(round_trip_ms), Random(1), ClientClock(machine=99)
+    leader, began_ms = group.await_leader(), group.now_ms
     for _ in range(7_000 // pause_ms):
         for _ in range(pause_ms // 5):
             if rng.random() < 0.01:
                 group.send(leader, AllocIds(group.config.id_window))  # needs a write
             group.round()
-        token = group.send(leader, TakeTimestamps(1))
+        group.send(leader, rng.choice((AllocIds(1), TakeTimestamps(1))))
+        token = group.send(leader, TakeTimestamps(1, stamp=clock.stamp(group.now_ms)))
         group.round()
-        assert isinstance(group.answers.get(token), Timestamps)
-
-
-def test_other_calls_do_not_wait_for_the_bound() -> None:
-    group = distant_group(300)
-    for _ in range(200):
-        token = group.send(group.await_leader(), AllocIds(1))
-        group.round()
-        assert token in group.answers
+        assert isinstance(group.answers.get(token), Timestamps) or group.now_ms < began_ms + 2_000
 
 
 @pytest.mark.thorough

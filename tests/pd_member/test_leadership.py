@@ -8,13 +8,14 @@ import pytest
 
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.ids import UNSURE_GAP
-from flaredb.pd.cluster.messages import AllocIds, GetAllStores, PutStore, TakeTimestamps
+from flaredb.pd.cluster.messages import AllocIds, GetAllStores, GetClusterConfig, PutStore, TakeTimestamps
 from flaredb.pd.cluster.settings import ReplicationConfig
 from flaredb.pd.cluster.state import PdState
 from flaredb.pd_member import region_writer
 from flaredb.pd_member.config import GroupConfig
 from flaredb.pd_member.messages import NOT_LEADING
 from flaredb.pd_member.rows import ReplicatedRows, put_operation
+from flaredb.store.reads.leases import ClientClock
 from tests.pd.helpers import store
 from tests.pd_member.rig import Group
 
@@ -140,6 +141,34 @@ def test_a_leader_whose_lease_has_ended_responds_only_with_a_quorum(call) -> Non
     group.run_until(has_lost_lease)
     assert leader.member.core is not None
     assert group.ask(call, leader) is NOT_LEADING
+
+
+def _stamped(group, clock):
+    return TakeTimestamps(1, stamp=clock.stamp(group.now_ms))
+
+
+def _keep_asking(group, clock):
+    for _ in range(20):
+        group.ask(_stamped(group, clock))
+        group.round(20)
+
+
+def test_a_lease_covers_the_timestamps_of_a_client_that_sends_its_time() -> None:
+    group, clock = Group(), ClientClock(machine=99)
+    leader = group.await_leader()
+    _keep_asking(group, clock)
+    group.drop = lambda source, target: leader.name in (source, target)
+    assert group.ask(_stamped(group, clock), leader) is not NOT_LEADING
+
+
+@pytest.mark.parametrize("call", [None, TakeTimestamps(1), GetClusterConfig()], ids=["stamped", "timestamps", "read"])
+def test_a_leader_whose_clocks_stood_still_responds_only_with_a_quorum(call) -> None:
+    group, clock = Group(), ClientClock(machine=99)
+    leader = group.await_leader()
+    _keep_asking(group, clock)
+    group.drop = lambda source, target: leader.name in (source, target)
+    after_the_pause = TakeTimestamps(1, stamp=clock.stamp(group.now_ms + 5_000))
+    assert group.ask(call or after_the_pause, leader) is NOT_LEADING
 
 
 def test_a_write_of_an_earlier_leadership_confirms_nothing_in_a_later_one() -> None:

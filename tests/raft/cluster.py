@@ -38,6 +38,7 @@ from flaredb.raft import (
     describe,
 )
 
+from . import reading
 from .disk import Applied, Disk, Write
 from .plan import ACTIONS, WIRE_MAX, Plan
 from .safety import Host, Oracle, Violation, require
@@ -393,7 +394,7 @@ class Cluster:
         """Ask for a read, under a name that is never used again."""
         rctx = b"read %d" % next(self.serial)
         self.oracle.asked(rctx)
-        node.read_index(rctx)
+        reading.read(node, rctx)
         self.oracle.check(host)
 
     def do_change(self) -> None:

@@ -41,6 +41,8 @@ from flaredb.raft import (
     describe,
 )
 
+from . import reading
+
 STABLE_AFTER_ROUNDS = 200
 _CHANGES = {"v": ConfChangeType.AddNode, "l": ConfChangeType.AddLearnerNode, "r": ConfChangeType.RemoveNode}
 
@@ -193,7 +195,7 @@ class Interaction:
         self.node(name).propose_conf_change(b"", _conf_change(list(words)))
 
     def do_read(self, name: str, rctx: str) -> None:
-        self.node(name).read_index(rctx.encode())
+        reading.read(self.node(name), rctx.encode())
 
     def do_transfer(self, name: str, to: str) -> None:
         self.node(name).transfer_leader(int(to))

@@ -158,10 +158,10 @@ def test_a_first_start_made_no_promise() -> None:
         assert node.raft.state is role
 
 
-def test_followers_get_lease_reads_too() -> None:
+def test_a_read_index_takes_a_round_in_spite_of_a_lease() -> None:
     group = group_with_lease()
     group[3].read_index(b"r")
     group.collect()
     group.deliver()
     group.collect()
-    assert [m.msg_type for m in group.queue] == [M.MsgReadIndexResp], "no round was needed"
+    assert [m.msg_type for m in group.queue] == [M.MsgHeartbeat] * 2

@@ -12,9 +12,10 @@ from tests.patience import HANG_S
 FIRST_PD, SECOND_PD = "127.0.0.1:11920", "127.0.0.1:11922"
 """The data has these ports, and those of the stores, so no other test may use them."""
 CLONE = """import socket
+from flaredb.rpc import this_process
 from flaredb.server import machine
 socket.gethostname = lambda: "clone"
-machine.machine_id = lambda: {}
+this_process.machine_id = machine.machine_id = lambda: {}
 """
 """Each machine has a kernel of its own. Otherwise PD would see that they are one, and give them one label."""
 

@@ -41,11 +41,8 @@ def heir_takes_over(group: Group, timeout_now: Message) -> None:
 
 
 def old_leader_reads(group: Group) -> None:
-    group[1].read_index(b"read")
-    rd = group[1].ready()
-    answered = [state.index for state in rd.read_states]
-    committed = group[2].raft.raft_log.committed
-    promise(not answered, f"the old leader reads at index {answered}, its heir has committed {committed}")
+    own, committed = group[1].raft.raft_log.committed, group[2].raft.raft_log.committed
+    promise(not group[1].in_lease(), f"the old leader reads at index {own}, its heir has committed {committed}")
 
 
 def isolated_after_timeout_now() -> None:
@@ -82,7 +79,7 @@ def test_r06_nor_does_one_that_gave_the_transfer_up() -> None:
 
 
 def test_r06_without_ending_the_lease_the_old_leader_reads_old_data() -> None:
-    told = r"the old leader reads at index \[2\], its heir has committed [45]"
+    told = r"the old leader reads at index 2, its heir has committed [45]"
     breaks(isolated_after_timeout_now, MUTANTS["lease_kept_after_a_transfer"], told)
     given_up = MUTANTS["lease_back_after_a_transfer_was_given_up"]
     breaks(isolated_after_the_transfer_was_given_up, given_up, told)

@@ -24,8 +24,10 @@ from .shapes import (
     MOVES_CUT_SHORT,
     OLD_COPIES,
     PATIENT_WRITERS,
+    PAUSED_MACHINES,
     PD_DEPOSED,
     PD_FAILOVERS,
+    PD_PAUSED,
     SLOW_CLOCKS,
     SLOW_FOLLOWERS,
     SLOW_SPLITS,
@@ -160,6 +162,22 @@ def _lease_twice_too_long() -> Patches:
     from flaredb.store import settings
 
     return [(settings, "lease_ms_max", lambda election_ticks, tick_ms: 2 * election_ticks * tick_ms)]
+
+
+def _lease_by_the_own_clock() -> Patches:
+    """The leader asks no client's clock, so it does not notice that its own has stood still."""
+    from flaredb.store.reads import leases
+
+    def covers(peer: Any, *_: Any) -> bool:
+        return peer.node.raft.in_lease() and peer.node.commit_to_current_term()
+
+    return [(leases, "covers", covers)]
+
+
+def _lease_by_a_clock_of_the_same_machine() -> Patches:
+    from flaredb.server.kv import batch_commands
+
+    return [(batch_commands, "machine_in", lambda _metadata: -1)]
 
 
 def _lease_from_the_answer() -> Patches:
@@ -496,8 +514,7 @@ def _pd_answers_unconfirmed() -> Patches:
 
     true = PdCore.step
 
-    def step(core: Any, now_ms: int, wall_ms: int, inputs: Any, *, must_confirm: bool = False) -> Any:
-        del must_confirm
+    def step(core: Any, now_ms: int, wall_ms: int, inputs: Any, _is_sure: Any) -> Any:
         return true(core, now_ms, wall_ms, inputs)
 
     return [(PdCore, "step", step), (TimestampOracle, "wait_ms", 0)]
@@ -509,6 +526,8 @@ def _long_write_ends_early() -> Patches:
 
     return [(BegunWrite, "is_over", True)]
 
+
+_LONG_PAUSES = ((nemesis, "MACHINE_PAUSES", 1.0), (nemesis, "PAUSES_S", (8.0,)))
 
 MUTANTS = (
     Mutant("an answer before the sync", _answer_before_sync, 5, "its disk", CRASHES),
@@ -531,6 +550,24 @@ MUTANTS = (
     Mutant("a read before its index is applied", _read_before_apply, 20, "linearizable", SLOW_FOLLOWERS, first_seed=1),
     Mutant("a lease that is twice too long", _lease_twice_too_long, 40, "lease", STALE_LEASES, is_slow=True),
     Mutant("a lease that counts from the answer", _lease_from_the_answer, 80, "lease", LATE_ANSWERS, is_slow=True),
+    Mutant(
+        "a lease by the leader's clock alone",
+        _lease_by_the_own_clock,
+        20,
+        "linearizable",
+        PAUSED_MACHINES,
+        20,
+        setup=_LONG_PAUSES,
+    ),
+    Mutant(
+        "a lease by a clock beside it",
+        _lease_by_a_clock_of_the_same_machine,
+        40,
+        "linearizable",
+        PAUSED_MACHINES,
+        20,
+        setup=_LONG_PAUSES,
+    ),
     Mutant("an epoch that is not compared when applied", _epoch_not_checked_at_apply, 40, "writes for", SPLITS, 3),
     Mutant("a write delayed over a split", _delayed_writes_pass_no_gate, 20, "writes for", DELAYED_SPLITS, 3),
     Mutant("a read of a region split meanwhile", _read_of_a_split_region, 20, "reads for", SLOW_SPLITS, 3),
@@ -540,6 +577,14 @@ MUTANTS = (
     Mutant("PD on an old copy does not listen", _pd_does_not_listen, 20, "twice", OLD_COPIES),
     Mutant("a PD leader that has not caught up", _pd_core_without_barrier, 20, "", PD_FAILOVERS),
     Mutant("a PD that answers though deposed", _pd_answers_unconfirmed, 40, "before", PD_DEPOSED, 60, first_seed=1),
+    Mutant(
+        "timestamps by the lease of PD's own clock",
+        _lease_by_the_own_clock,
+        20,
+        "before",
+        PD_PAUSED,
+        setup=(*_LONG_PAUSES, (nemesis.Nemesis, "_victim", nemesis.Nemesis._pd_victim)),
+    ),
     Mutant("a long write that ends early", _long_write_ends_early, 10, "linearizable", SMALL_PARTS, first_seed=3),
     Mutant("swaps that do not see each other", _swap_decided_before_the_log, 20, "linearizable", SWAPS, 2),
     Mutant(

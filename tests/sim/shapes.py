@@ -62,6 +62,11 @@ def PD_DEPOSED(options: SimOptions) -> SimOptions:
     return replace(small, pd_members=3, step_delay_us=50, pd=replace(pd, tso_save_interval_ms=4_000))
 
 
+def PD_PAUSED(options: SimOptions) -> SimOptions:
+    """The same cluster, with pauses in place of partitions."""
+    return replace(PD_DEPOSED(options), faults=Faults(pause_ms=4_000))
+
+
 def busy(faults: Shape, **workload: Any) -> Shape:
     """The faults, with clients that use the same few keys."""
 
@@ -204,6 +209,10 @@ LATE_ANSWERS = with_leases(
     Weather(delay_us_min=500, delay_us_max=3_000, stragglers=0.1, straggler_us_max=2_000 * MS),
 )
 STALE_LEASES = with_leases(STALE_LEADERS, Weather(delay_us_min=500, delay_us_max=3_000))
+PAUSED_MACHINES = with_leases(
+    busy(with_faults(pause_ms=4_000, order_ms=0, split_ms=0), think_ms=150),
+    Weather(delay_us_min=500, delay_us_max=3_000),
+)
 
 
 def with_slow_clocks(faults: Shape) -> Shape:

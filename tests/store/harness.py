@@ -51,6 +51,7 @@ from flaredb.store.messages import (
     SyncDone,
     TimestampGranted,
 )
+from flaredb.store.reads.leases import ClientClock, Stamp
 from flaredb.store.store import Store
 from flaredb.store.writes.full_disks import refusal_of_snapshot
 from flaredb.wire.peers.envelopes import RaftEnvelope
@@ -340,8 +341,16 @@ class Cluster:
             "version": region.epoch.version,
             "peer_id": peer.id if peer else 0,
             "store_id": node.id,
+            "stamp": self.stamp(node),
         }
         return Request(**{**values, **fields})
+
+    def stamp(self, node: Node) -> Stamp:
+        """That of a client on another machine, whose clock agrees with the store's, and which has read there before."""
+        clock, lease_ms = ClientClock(machine=-1), node.config.raftstore.lease_ms
+        now_ms = self.time_of(node) + (node.store._lost_ms if node.store else 0)
+        clock.note(now_ms - lease_ms, now_ms - lease_ms, lease_ms)
+        return clock, now_ms - 3  # a moment ago, so that the store's own clock is the first to end a lease
 
     def send(self, node: Node, region: Region, command: Command, **fields: Any) -> Any:
         """Hand a request to a node and return its token."""

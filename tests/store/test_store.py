@@ -157,6 +157,7 @@ def test_effects_of_a_step_that_writes(cluster: Cluster) -> None:
     """Appends leave before the sync; the answer only when a follower and the own disk, or two followers, have it."""
     leader = cluster.await_leader(1)
     cluster.run_for(20)
+    cluster.run_until(lambda: not any(node.inbox for node in cluster.nodes.values()))
     leader.sync_at_once = False
     request = cluster.request(leader, LEFT, put(b"k", b"v"))
     effects = cluster.step_node(leader, [RequestsReceived([request])])

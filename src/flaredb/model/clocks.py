@@ -131,6 +131,8 @@ class ClusterClock:
         self._echoes: dict[Source, tuple[int, int]] = {}
         self._elsewhere: set[Source] = set()
         """Processes that are known to run on other machines."""
+        self.here: set[Source] = set()
+        """Those that are known to run on this one."""
         self._waits_until_ms = self._next_vote_ms = self._voted_until_ms = 0
 
     # ------------------------------------------------ inputs
@@ -162,6 +164,7 @@ class ClusterClock:
             self._readings.pop(source, None)
             self._echoes.pop(source, None)
             self._elsewhere.discard(source)
+            self.here.discard(source)
         if expected - self._expected:
             self.wait_for_majority()
         self._expected = expected
@@ -181,11 +184,13 @@ class ClusterClock:
         self._echoes[source] = report.process, report.sent_ms - now_ms
         if report.machine not in (0, self.machine):
             self._elsewhere.add(source)
+            self.here.discard(source)
             if self._is_local:
                 self._agreed, self._is_local, self._voted_until_ms = None, False, 0
                 self.wait_for_majority()
         elif report.machine:
             self._elsewhere.discard(source)
+            self.here.add(source)
         delay_ms = abs(now_ms - report.echo_ms)
         if report.echo_process == self._process and delay_ms <= DELAY_MS_MAX:
             low = report.wall_ms - now_ms

@@ -16,9 +16,9 @@ durable bound depend on no other write and leave at once, and nothing queues beh
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from flaredb.engine.base import EngineError
 from flaredb.model.clocks import ClusterClock
@@ -45,6 +45,13 @@ from flaredb.wire.policies import ConflictingPolicy, Policies
 
 if TYPE_CHECKING:
     from flaredb.model.holds import Hold
+
+IsSure = Callable[[Any], bool]
+"""True if this PD certainly led during a call with this stamp (TakeTimestamps.stamp), or None."""
+
+
+def _always(_stamp: Any) -> bool:
+    return True
 
 
 class PdCore:
@@ -89,6 +96,7 @@ class PdCore:
         self._synced = 0
         self._bound_sequence = 0
         """The sync that covers the oracle's newest save."""
+        self._is_sure: IsSure = _always
         self._timestamps: list[Effect] = []
         """This step's answers to calls for timestamps."""
         self._unsynced: deque[tuple[int, list[Effect]]] = deque()
@@ -224,14 +232,14 @@ class PdCore:
 
     # ------------------------------------------------------------ the step
 
-    def step(self, now_ms: int, wall_ms: int, inputs: Sequence[Input], *, must_confirm: bool = False) -> list[Effect]:
+    def step(self, now_ms: int, wall_ms: int, inputs: Sequence[Input], is_sure: IsSure = _always) -> list[Effect]:
         """Handle the inputs in order and return the effects, in the order in which to carry them out.
 
-        ``must_confirm``: the effects wait for a Sync even if nothing was written, because another PD may lead already.
+        Effects wait for a Sync even if nothing was written, unless ``is_sure`` rules out that another PD leads already.
 
         Units: ``now_ms`` is monotonic time; ``wall_ms`` is unix time, which may go back.
         """
-        self._now_ms = now_ms
+        self._now_ms, self._is_sure = now_ms, is_sure
         self._effects, self._timestamps = [], []
         self._handlers.start_step(now_ms, wall_ms)
         released: list[Effect] = []
@@ -246,7 +254,7 @@ class PdCore:
                 may_change = may_change or type(item.call) is not TakeTimestamps
         if may_change or self._early:  # timestamps come by the thousand, and change nothing else
             self._go_on()
-        return released + self._write(must_confirm)
+        return released + self._write()
 
     def _go_on(self) -> None:
         """Do what the inputs, or the time, have made possible."""
@@ -276,16 +284,16 @@ class PdCore:
             released += self._unsynced.popleft()[1]
         return released
 
-    def _write(self, must_confirm: bool) -> list[Effect]:
+    def _write(self) -> list[Effect]:
         """Write what the step staged. Returns the effects that can leave now; the others wait for a sync."""
         effects, tso = self._effects, self._handlers.tso
         saves_bound = tso.finish_step()
         try:
-            must_sync = self._state.write_staged() or (must_confirm and bool(effects or self._timestamps))
+            must_sync = self._state.write_staged() or (bool(effects) and not self._is_sure(None))
         except EngineError as error:
             return [Fatal(str(error), error.exit_status)]
         leaving: list[Effect] = []
-        if must_confirm or tso.must_wait:
+        if tso.must_wait:
             effects += self._timestamps
         else:
             leaving = self._timestamps
@@ -310,7 +318,7 @@ class PdCore:
             result = result.best
         if isinstance(result, Job):
             result.hold(called.token)
-        elif type(called.call) is TakeTimestamps:
+        elif type(called.call) is TakeTimestamps and self._is_sure(called.call.stamp):
             self._timestamps.append(Answer(called.token, result))
         else:
             self._effects.append(Answer(called.token, result))

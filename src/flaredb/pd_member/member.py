@@ -8,7 +8,7 @@ The region holds PD's rows, so they are replicated like data. What a member does
 - A leader passes calls to the core. The core's writes go through the region, and answers wait for them as they would
   wait for a sync. If a write fails, or leadership is lost, the core is dropped and all open calls end.
 
-No answer leaves unless this member certainly led when it was made: it has a lease, or a quorum confirms it afterwards.
+No answer leaves unless this member certainly led during its call: a lease covers the call, or a quorum confirms it.
 So timestamps stay in real-time order, and no client reads state that a later leader has already changed.
 """
 
@@ -36,6 +36,7 @@ from flaredb.pd_member.rows import ReplicatedRows, delete_operation, put_operati
 from flaredb.pd_member.start import REGION_ID, REMOVED
 from flaredb.store import messages as store
 from flaredb.store.hibernation.sleep import update_partners
+from flaredb.store.reads import leases
 from flaredb.store.replicas.lifecycle import read_tombstone
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.store import Store
@@ -348,8 +349,8 @@ class PdMember:
         assert peer is not None, "a leader has a replica"
         inputs, self._core_inputs = self._take_member_calls(peer, self._core_inputs), []
         self.store.set_time(now_ms)
-        is_sure = peer.node.in_lease()
-        for effect in core.step(now_ms, wall_ms, inputs, must_confirm=not is_sure):
+        clocks = self.store.time.clock
+        for effect in core.step(now_ms, wall_ms, inputs, lambda stamp: leases.covers(peer, stamp, clocks)):
             if isinstance(effect, pd.Sync):
                 self._confirm(effect.sequence)
                 continue

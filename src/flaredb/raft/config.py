@@ -25,11 +25,11 @@ class LeaseClock:
 
 
 class ReadOnlyOption(IntEnum):
-    """How `read_index` proves that this node still leads.
+    """How a leader can prove that it still leads.
 
-    Safe: by a round of heartbeats a quorum answers (dissertation section 6.4). LeaseBased: by a lease that heartbeat
-    answers renew (section 6.4.1), and by a round when the lease is not valid. Leases assume that no two members' ticks
-    differ in speed by more than one tick per election timeout, and every member must use the same option.
+    Safe: only by `read_index`, a round of heartbeats that a quorum answers (dissertation section 6.4). LeaseBased: also
+    by `in_lease`, which heartbeat answers renew (section 6.4.1). Leases assume that no two members' ticks differ in
+    speed by more than one tick per election timeout, and every member must use the same option.
     """
 
     Safe = 0

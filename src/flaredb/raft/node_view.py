@@ -92,8 +92,21 @@ class NodeView:
         return self.raft.lead_transferee
 
     def in_lease(self) -> bool:
-        """True if this node leads and no other can have been elected."""
+        """True if this node leads and no other can have been elected, unless its clock has stood still."""
         return self.raft.in_lease()
+
+    def lease_start(self) -> int:
+        """When the heartbeats were sent on which the lease rests. Pre: ``in_lease`` has just been true."""
+        return self.raft.prs.lease_start()
+
+    @property
+    def lease_length(self) -> int:
+        """How long a lease lasts."""
+        return self.raft.lease_length
+
+    def has_one_voter(self) -> bool:
+        """True if a single voter decides alone."""
+        return self.raft.prs.is_singleton()
 
     def quorum_silence(self) -> int:
         """Time since this leader sent the latest heartbeats that a quorum has answered."""

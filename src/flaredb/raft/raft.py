@@ -231,7 +231,7 @@ class Raft:
         self.lease_since = self.lease_now() + 1
 
     def in_lease(self) -> bool:
-        """True when this node leads and no other can have been elected: reads need no round.
+        """True when this node leads and no other can have been elected, unless its clock has stood still.
 
         Holds when a quorum answered heartbeats that were sent less than lease_length ago and since the lease was last
         made void, and this leader has told no member to campaign at once. Source: dissertation section 6.4.1.

@@ -41,7 +41,7 @@ def step_read_index(r: Raft, m: Message) -> None:
     if not r.commit_to_current_term():
         r.trace("drops a read: nothing of its own term is committed yet")
         return
-    if r.prs.is_singleton() or in_lease(r):
+    if r.prs.is_singleton():
         _answer(r, m, r.raft_log.committed)
         return
     if r.read_only.pending_read_count() >= r.max_pending_reads:

@@ -1,10 +1,21 @@
-"""How a client describes itself to operators."""
+"""How a process describes itself to others."""
 
 from __future__ import annotations
 
+import hashlib
 import os
 import socket
 import sys
+
+
+def machine_id() -> int:
+    """A number above 0 that is equal for processes which share a clock, also in different containers."""
+    try:
+        with open("/proc/sys/kernel/random/boot_id", "rb") as file:
+            name = file.read()
+    except OSError:
+        name = socket.gethostname().encode()
+    return int.from_bytes(hashlib.sha256(name).digest()[:7]) + 1
 
 
 def this_process() -> str:

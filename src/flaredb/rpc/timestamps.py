@@ -6,6 +6,7 @@ The request goes to PD, or to a store that PD has named as a proxy. If that is l
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -18,10 +19,12 @@ from flaredb.rpc.connection import Stream
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.pd import PdClient, PdUnavailable
 from flaredb.rpc.pd_errors import error_of_header, error_of_status, not_sent
+from flaredb.rpc.this_process import machine_id
 from flaredb.rpc.timestamp_proxy import TAKES_PROXY, ProxyLink
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.pb import pdpb_pb2 as pdpb
 from flaredb.wire.services import PD_METHODS
+from flaredb.wire.stamps import machine_metadata, stamped
 
 COALESCE_S = 0.002
 """How long a request waits for more callers, if the last ones had more than there are now and at least CROWD. A request
@@ -106,8 +109,8 @@ class Timestamps:
             self._fail(not_sent(error))
             return
         self._opening = None
-        path, metadata = PD_METHODS["Tso"].path, (*self._metadata, *self._pd.forwarding(self._address))
-        self._stream = channel.begin(path, self._take_from_pd, self._on_end, metadata=metadata)
+        metadata = (*self._metadata, machine_metadata(machine_id()), *self._pd.forwarding(self._address))
+        self._stream = channel.begin(PD_METHODS["Tso"].path, self._take_from_pd, self._on_end, metadata=metadata)
         self._pd.channels.track(self._address, self._stream)
         self._ask_pd()
 
@@ -132,7 +135,8 @@ class Timestamps:
         if self._batches.count and not self._at_pd and self._proxy.state != "asked":
             if self._stream is not None:
                 self._at_pd, self._asked_s = self._batches.number, self._loop.time()
-                self._stream.send(self._encode_request())
+                now_ms = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1_000_000  # uvloop's time may be old
+                self._stream.send(stamped(self._encode_request(), now_ms))
             elif self._pd.tracker.known or not self._proxy.is_searching():
                 self._opening = self._opening or self._loop.create_task(self._open())
 

@@ -1,19 +1,11 @@
-"""Which machine a process runs on, and which of its disks it uses."""
+"""Which of its machine's disks a process uses."""
 
 from __future__ import annotations
 
 import hashlib
-import socket
 from pathlib import Path
 
-
-def machine_id() -> int:
-    """A number above 0 that is equal for processes which share a clock, also in different containers."""
-    try:
-        name = Path("/proc/sys/kernel/random/boot_id").read_bytes()
-    except OSError:
-        name = socket.gethostname().encode()
-    return int.from_bytes(hashlib.sha256(name).digest()[:7]) + 1
+from flaredb.rpc.this_process import machine_id
 
 
 def disk_id(directory: str | Path) -> int:

@@ -223,7 +223,7 @@ class World:
 class Clock:
     """A process's monotonic clock. Its start and rate differ from others', and it may jump ahead.
 
-    Invariant: it never goes back.
+    Invariant: its process never sees it go back.
     """
 
     __slots__ = ("_base_ms", "_base_us", "_rate", "_world")
@@ -248,7 +248,7 @@ class Clock:
         self._rebase()
         self._rate = rate
 
-    def jump(self, ahead_ms: int) -> None:
+    def jump(self, ahead_ms: float) -> None:
         """Skip ``ahead_ms``, as when the machine was suspended."""
         self._rebase()
         self._base_ms += ahead_ms

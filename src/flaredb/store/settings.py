@@ -41,8 +41,8 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
 
     read_mode: Literal["lease", "read-index"] = "lease"
     """How a leader confirms that it is still the leader before it serves a read. "lease" uses a lease that its
-    heartbeats renew, as TiKV does. "read-index" asks a quorum for each batch of reads, and does not depend on
-    clocks."""
+    heartbeats renew, if the client's clock agrees that it still runs, and otherwise asks a quorum. "read-index" asks a
+    quorum for each batch of reads, and does not depend on clocks."""
 
     raft_store_max_leader_lease_ms: Count = 0
     """Longest leader lease. 0, or a value that is too long to be safe, means the longest safe lease: the election

@@ -13,7 +13,9 @@ from flaredb.raft.raft import Raft
 from flaredb.store import settings
 from flaredb.store.reads import rounds as store_reads
 from flaredb.store.reads.clock_watch import ClockWatch
+from flaredb.store.reads.leases import ClientClock
 from flaredb.store.replicas import peer
+from flaredb.store.txn.expiring import Expiring
 
 Mutant = Callable[[], AbstractContextManager[Any]]
 MUTANTS: dict[str, Mutant] = {}
@@ -126,6 +128,17 @@ def lease_though_clocks_differ() -> AbstractContextManager[Any]:
             clock.is_trusted = kept
 
     return patch.object(reads, "in_lease", in_lease)
+
+
+@mutant
+def lease_by_the_own_clock_alone() -> AbstractContextManager[Any]:
+    return patch.object(ClientClock, "shows_running", lambda *_: True)
+
+
+@mutant
+def expiry_judged_by_a_time_after_the_lease() -> AbstractContextManager[Any]:
+    whole = Expiring.set_present
+    return patch.object(Expiring, "set_present", lambda self, read, _has_stamp: whole(self, read, False))
 
 
 @mutant

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.store import test_random_moves, test_random_store
-from tests.store.reads import test_clock_watch, test_lease
+from tests.store.reads import test_clock_watch, test_lease, test_paused_machine
 from tests.store.reads.lease_mutants import MUTANTS
 
 CAUGHT_BY: dict[str, Callable[[], None]] = {
@@ -32,6 +32,10 @@ CAUGHT_BY: dict[str, Callable[[], None]] = {
     "lease_before_the_own_commit": (test_lease.test_a_new_leader_reads_nothing_before_it_has_committed_in_its_own_term),
     "clocks_not_watched": test_clock_watch.test_a_leader_whose_clock_is_too_slow_reads_by_rounds_and_says_so,
     "lease_though_clocks_differ": test_clock_watch.test_no_two_leaders_read_once_it_is_noticed,
+    "lease_by_the_own_clock_alone": test_paused_machine.test_nor_a_lone_get,
+    "expiry_judged_by_a_time_after_the_lease": (
+        test_paused_machine.test_a_read_that_was_sent_before_the_pause_finds_nothing_expired_by_a_later_time
+    ),
     "read_before_apply": test_lease.test_a_read_waits_until_what_is_committed_is_applied,
 }
 

@@ -164,7 +164,7 @@ def test_a_write_waits_for_one_holder_only(rig):
     rig.do(lock(second, OTHER))
     assert token not in rig.leader.answers
     rig.do(write(PessimisticRollback(first, first, [KEY])))
-    rig.round()
+    rig.run_for(20)  # for a quorum, but not for the second holder
     assert rig.leader.answers[token].errors[0].lock.start_ts == second
 
 

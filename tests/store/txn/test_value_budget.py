@@ -125,9 +125,12 @@ def test_waiting_commands_and_newcomers_both_get_their_turn(rig):
     rig.round()
     assert rig.do(swap(rig.take_ts(), KEY)).is_unchanged
     assert tokens[5] not in rig.leader.answers
-    for _ in range(25):
+
+    def are_answered_among_newcomers():
         rig.ask(swap(rig.take_ts(), KEYS[0]))
-        rig.round()
+        return rig.leader.answers.keys() >= set(tokens)
+
+    rig.run_until(are_answered_among_newcomers)
     assert all(rig.leader.answers[token].is_unchanged for token in tokens)
 
 

@@ -200,6 +200,8 @@ class TakeTimestamps:
     count: int
     asked_us: int = 0
     """Unix time of the call in microseconds, by this member's clock."""
+    stamp: Any = None
+    """When its client sent it, by the client's clock. The member needs that to rely on its lease."""
 
 
 @dataclass(frozen=True, slots=True)

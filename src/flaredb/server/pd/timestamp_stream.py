@@ -28,7 +28,9 @@ from flaredb.server.grpc.coroutines import (
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import NOT_LEADER, PdLoop
 from flaredb.server.pd.timestamp_proxies import TimestampProxies
+from flaredb.store.reads.leases import ClientClock
 from flaredb.wire.pb import pdpb_pb2
+from flaredb.wire.stamps import machine_in, sent_ms_of
 
 OFFER_SECONDS = 1.0
 """Time between two proxies that are named to one client. It keeps asking while it connects to the first."""
@@ -53,6 +55,8 @@ class TimestampStream:
         self._signing_key = signing_key
         self._proxies = proxies
         self._next_offer_s = 0.0 if TAKES_PROXY in stream.head.metadata else math.inf
+        machine = machine_in(stream.head.metadata)
+        self._clock = ClientClock(machine) if machine else None
         self._waiting: deque[bytes] = deque()
         self._is_asking = False
         """PD has not answered the last request yet."""
@@ -82,8 +86,9 @@ class TimestampStream:
     def _take_waiting(self) -> None:
         stream = self._stream
         while self._waiting and not (self._is_asking or stream.is_over) and stream.unsent_bytes <= UNSENT_BYTES_MAX:
+            data = self._waiting.popleft()
             try:
-                request = read_request(pdpb_pb2.TsoRequest, self._waiting.popleft())
+                request = read_request(pdpb_pb2.TsoRequest, data)
                 self._admit(request, stream)
             except CallFailed as error:
                 stream.fail(error.status, str(error))
@@ -92,7 +97,8 @@ class TimestampStream:
             if not proxies.queued:
                 asyncio.get_running_loop().call_soon(proxies.end_round)
             proxies.queued += 1
-            call = TakeTimestamps(request.count, time.time_ns() // 1_000)
+            stamp = self._clock.stamp(sent_ms_of(data)) if self._clock else None
+            call = TakeTimestamps(request.count, time.time_ns() // 1_000, stamp)
             asked = self._loop.begin(call, at_once=proxies.queued == 1)  # the others share one step
             if asked.done():
                 self._respond(asked.result())

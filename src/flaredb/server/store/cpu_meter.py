@@ -12,8 +12,8 @@ from typing import NamedTuple
 from zlib import crc32
 
 from flaredb.model.cpu_load import CpuLoad
+from flaredb.rpc.this_process import machine_id
 from flaredb.server.cgroups import cgroup_directories, read_text
-from flaredb.server.machine import machine_id
 from flaredb.store.placement.load import PERIOD_MS, LoadWindow
 
 _UNREADABLE = (OSError, ValueError, LookupError)

@@ -149,9 +149,13 @@ class Driver(driver.Driver):
 class StoreCalls:
     """A process that sends single requests to the stores that they name, on the real client's connections."""
 
-    def __init__(self, cluster: SimCluster, name: str) -> None:
+    def __init__(self, cluster: SimCluster, name: str, beside: Process | None = None) -> None:
+        """``beside``: a process on whose machine it runs."""
         self._cluster = cluster
         self._process = Process(cluster.network, name)
+        if beside is not None:
+            self._process.machine = beside.machine
+            beside.neighbours.append(self._process)
         self._process.boot()
         self._links = KvLinks(self._address_of, now_ms)
 

@@ -39,6 +39,9 @@ class Costs:
         return Costs(*(round(cost * factor) for cost in astuple(self)))
 
 
+WALL_SET_US = SECOND
+"""So long after a pause of its machine, the Unix time of a process is right again."""
+
 SERVER_COSTS = Costs(callback=5, socket=15, kib=1, step=50, item=15, comparison=2)
 
 
@@ -53,7 +56,9 @@ class Process:
     def __init__(self, network: Network, name: str, costs: Costs = Costs()) -> None:
         self.network = network
         self.world = network.world
-        self.name = name
+        self.name = self.machine = name
+        self.neighbours: list[Process] = []
+        """The other processes of its machine."""
         self.costs = costs
         self.clock = Clock(self.world, self.world.now_us / MS)
         self.incarnation = 0
@@ -63,6 +68,9 @@ class Process:
         self.blocked_until_us = 0
         """The end of the last long wait of its event loop for the disk."""
         self.paused_until_us = 0
+        self.stood_at_ms = 0.0
+        """What its clock showed when it last stood still."""
+        self._stands_until_us = self._wall_lag_us = 0
         self._held: list[tuple[Action, int]] = []
         """Actions that became due during a pause."""
 
@@ -72,7 +80,7 @@ class Process:
 
     def wall_ns(self) -> int:
         """Unix time as the running code reads it."""
-        return (WALL_START_MS + self.wall_error_ms()) * 1_000_000 + self.loop.now_us * 1_000
+        return (WALL_START_MS + self.wall_error_ms()) * 1_000_000 + (self.loop.now_us - self._wall_lag_us) * 1_000
 
     def boot(self) -> None:
         """Begin a new process, which has nothing to do yet."""
@@ -93,6 +101,7 @@ class Process:
     def _next_incarnation(self) -> None:
         self.incarnation += 1
         self._held.clear()
+        self._restart_clocks()
         self.paused_until_us = self.blocked_until_us = 0
 
     @property
@@ -107,8 +116,33 @@ class Process:
 
     def pause(self, duration_us: int) -> None:
         """Pause the process, while its kernel goes on receiving. A duration of 0 ends the current pause."""
+        self._restart_clocks()
         self.paused_until_us = self.world.now_us + duration_us
         self.world.at(self.paused_until_us, self._resume)
+
+    def pause_machine(self, duration_us: int) -> None:
+        """Pause it and its neighbours as a hypervisor does: their clocks stand still. Unix time is set right later."""
+        for process in (self, *self.neighbours):
+            process.pause(duration_us)
+            process._stop_clocks(duration_us)
+
+    def _stop_clocks(self, duration_us: int) -> None:
+        """Nothing runs during the pause, so the clocks can lose all of it at once."""
+        self.stood_at_ms = self.clock.seconds_at(max(self.loop.now_us, self.world.now_us)) * 1_000
+        self._stands_until_us = self.paused_until_us
+        self.clock.jump(-duration_us * self.clock.rate / MS)
+        self._wall_lag_us += duration_us
+        self.world.after(duration_us + WALL_SET_US, self._set_wall_clock)
+
+    def _restart_clocks(self) -> None:
+        """Give back what they have lost for the rest of a pause that ends early."""
+        if (left_us := self._stands_until_us - self.world.now_us) > 0:
+            self.clock.jump(left_us * self.clock.rate / MS)
+            self._stands_until_us = self._wall_lag_us = 0
+
+    def _set_wall_clock(self) -> None:
+        if self.world.now_us >= self._stands_until_us:
+            self._wall_lag_us = 0
 
     def later(self, delay_us: int, action: Action) -> None:
         """Run ``action`` after ``delay_us``, or after a pause that lasts longer, unless the process ends before."""

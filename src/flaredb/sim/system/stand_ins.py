@@ -142,7 +142,7 @@ STAND_INS: list[tuple[Any, Any]] = [
     (ThreadPoolExecutor, partial(Pool, job_us=_job_us)),
     (rocks.open_rocks, lambda *_: running_loop().process.disk.open()),  # type: ignore[attr-defined]
     (ballast.make_room_to_start, _nothing),
-    (machine.machine_id, lambda: crc32(_host().encode()) + 1),
+    (this_process.machine_id, lambda: crc32(running_loop().process.machine.encode()) + 1),
     (machine.disk_id, lambda _directory: crc32(_host().encode()) + 1),
     (this_process.this_process, _host),
     (shares.share_descriptors, partial(shares.share_descriptors, limit=1 << 30)),

@@ -1,7 +1,7 @@
 """The leader's side of a follower's reads of the database (ADR 118). The follower's side is in rounds.py.
 
-A request for a read index is a read like any other: it passes the checks of checks.py, and runs once a lease or a round
-has confirmed the leader. Then the leader notes the timestamp and the keys, as if it served those reads itself. So every
+A request for a read index is a read like any other: it passes the checks of checks.py, and runs once a round has
+confirmed the leader. Then the leader notes the timestamp and the keys, as if it served those reads itself. So every
 commit that chooses its timestamp from now on chooses one above them. It waits until those that have chosen already are
 applied, and responds with its applied index.
 """

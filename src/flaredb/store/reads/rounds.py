@@ -1,9 +1,7 @@
 """Linearizable reads: by the leader's lease, or by a ReadIndex round that many share (dissertation section 6.4).
 
-By lease: while it is valid no other leader can have been elected, so all that was ever acknowledged is committed here;
-a read runs as soon as that is applied, mostly within the step that took it. It waits for no message and no sync. The
-lease is judged at the time of the step, which was read after the requests were taken: a pause before that makes it
-invalid, and one after it makes the answer late but not wrong.
+By lease: if one covers a read (leases.py), all that was acknowledged before it is committed here; the read runs as soon
+as that is applied, mostly within the step that took it. It waits for no message and no sync.
 
 By round: at most one round of a region is under way; reads that arrive meanwhile wait for the next one, because a
 round only covers what arrived before it began. A round that stays unanswered is repeated under a new name, so that a
@@ -15,23 +13,31 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from itertools import groupby
+from operator import attrgetter
 
+from flaredb.model.clocks import ClusterClock
 from flaredb.model.commands import Request
 from flaredb.raft import ReadState
+from flaredb.store.reads import leases
 from flaredb.store.reads.queue import Round
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.outbox import Outbox
 
+_STAMP = attrgetter("stamp")
 
-def confirm_by_lease(peer: Peer) -> None:
-    """Confirm the waiting reads if this peer leads with a valid lease. They run once all committed entries are
-    applied."""
-    reads, node = peer.reads, peer.node
-    if not reads.waiting or not node.in_lease() or not node.commit_to_current_term():
-        return
-    reads.counts.by_lease += len(reads.waiting)
-    reads.confirmed.append((node.committed, reads.waiting))
-    reads.waiting = []
+
+def confirm_by_lease(peer: Peer, clocks: ClusterClock) -> None:
+    """Confirm the waiting reads that a lease covers. They run once all committed entries are applied."""
+    reads = peer.reads
+    covered: list[Request] = []
+    others: list[Request] = []
+    for stamp, requests in groupby(reads.waiting, _STAMP):
+        (covered if leases.covers(peer, stamp, clocks) else others).extend(requests)
+    if covered:
+        reads.counts.by_lease += len(covered)
+        reads.confirmed.append((peer.node.committed, covered))
+        reads.waiting = others
 
 
 def count_by_lease(peer: Peer) -> None:

@@ -5,7 +5,8 @@ seen, so what any reader has found expired stays so. That can be old: if a value
 PD and reads again. Clocks only decide whether to ask.
 
 A follower goes by the timestamp of its leader. By a later one of its own, it could find a value expired whose life a
-commit below that timestamp has extended meanwhile.
+commit below that timestamp has extended meanwhile. So could a leader that was paused and replaced. A read that a lease
+may cover therefore goes by what the store had seen before any running lease began (reads/leases.py).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from __future__ import annotations
 from flaredb.model.commands import TxnRead
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.read_times import ReadTimes
+from flaredb.txn.times import physical_ms
 
 DOUBT_MS = 10_000
 """PD is asked about a value that expires within this time, by the store's clock or its estimate of PD's."""
@@ -23,15 +25,24 @@ _ANSWERED = -1
 class Expiring:
     """Decides by which time a read at MAX_TS judges."""
 
-    __slots__ = ("_pd_time", "_times")
+    __slots__ = ("_noted_ms", "_noted_ts", "_pd_time", "_settled_ts", "_times")
 
     def __init__(self, times: ReadTimes, pd_time: TimestampRequests) -> None:
         self._times = times
         self._pd_time = pd_time
+        self._noted_ms = self._noted_ts = 0
+        self._settled_ts = 0
+        """``max_ts`` as it was at least a lease's length ago."""
 
-    def set_present(self, read: TxnRead) -> None:
+    def tick(self, now_ms: int, lease_ms: int) -> None:
+        """Let ``max_ts`` settle."""
+        if now_ms - self._noted_ms >= lease_ms:
+            self._settled_ts, self._noted_ts, self._noted_ms = self._noted_ts, self._times.max_ts, now_ms
+
+    def set_present(self, read: TxnRead, has_stamp: bool) -> None:
         """Give a read at MAX_TS, which runs now, the time by which it judges."""
-        read.command.present_ts = read.leader_ts or self._times.max_ts  # type: ignore[union-attr]
+        own_ts = self._settled_ts if has_stamp else self._times.max_ts
+        read.command.present_ts = read.leader_ts or own_ts  # type: ignore[union-attr]
         if not read.leader_ts:
             self.note_pd_time(read)
 
@@ -44,7 +55,7 @@ class Expiring:
         """True if a value that a read at MAX_TS has found may have expired before the read arrived."""
         if read.awaits_question == _ANSWERED:
             return False
-        return expires_ms <= max(wall_ms, self._times.estimate_ms(now_ms)) + DOUBT_MS
+        return expires_ms <= max(wall_ms, self._times.estimate_ms(now_ms), physical_ms(self._times.max_ts)) + DOUBT_MS
 
     def ask(self, read: TxnRead) -> int:
         """The number of a request to PD that is sent after the read arrived. The read must wait for its answer."""

@@ -69,4 +69,6 @@ def answer_as_read(peer: Peer, request: Request, deadline_ms: int) -> None:
     """Answer a command that writes nothing. The answer is sent once it is certain, as for a read, that this store still
     led."""
     request.deadline_ms = deadline_ms
+    if type(request.command) is TxnWrite and type(request.command.command) is ConditionalWrite:
+        request.stamp = None  # it was decided at a timestamp that the store has chosen (reads/leases.py)
     peer.reads.add(request)

@@ -44,7 +44,7 @@ def propose(store: StoreState) -> None:
         elif delays.delayed:
             delays.end(region_id)
         if peer.reads.waiting:
-            rounds.confirm_by_lease(peer)
+            rounds.confirm_by_lease(peer, store.time.clock)
             follower_reads.start_round(store, peer)
 
 
