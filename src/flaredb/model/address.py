@@ -60,6 +60,14 @@ class Address(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
+def without_port(address: str) -> str:
+    """An address or URL with port 0, at which nothing can listen; "" stays.
+
+    TiKV's clients give up on a store that is unknown or has no address, but ask again for one that they cannot reach.
+    """
+    return address and f"{address.rpartition(':')[0]}:0"
+
+
 def _is_ipv6(text: str) -> bool:
     if text.count(":") < 2:
         return False

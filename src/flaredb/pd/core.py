@@ -71,12 +71,14 @@ class PdCore:
         rng: Random,
         *,
         ids_are_sure: bool = False,
+        has_moved: bool = False,
         clock: ClusterClock | None = None,
     ) -> None:
         """Load the rows. If there are none, create a new cluster with a random id.
 
         ``ids_are_sure``: the rows are no old copy, because PD was running until a moment ago. Otherwise it waits for
-        the stores to tell which ids are in use (cluster/ids.py).
+        the stores to tell which ids are in use (cluster/ids.py). ``has_moved``: the rows were written elsewhere, and
+        may be a copy of those of a PD that still runs.
 
         ``rng`` is also used later, to sample regions for balancing. ``clock``: the cluster time of the member; without
         it the wall clock is believed.
@@ -87,6 +89,8 @@ class PdCore:
         fresh_ident = PdIdent(rng.getrandbits(63) + 1)
         self._state = PdState(rows)
         self._handlers = Handlers(self._state, config, fresh_ident, rng, ids_are_sure=ids_are_sure, clock=clock)
+        if has_moved:
+            self.stores.await_reports()
         if self._state.write_staged():
             rows.sync()
         self._waiting = WaitingCalls(config.hold_ms, config.held_calls_max)
@@ -121,6 +125,11 @@ class PdCore:
     def regions(self) -> RegionTree:
         """The region directory; callers must not change it."""
         return self._handlers.regions
+
+    @property
+    def reaches_data(self) -> bool:
+        """True once a region's leader has reported, which never happens to a copy of PD without stores."""
+        return self.regions.tallies.reported > 0
 
     @property
     def heat(self) -> Heat:

@@ -310,10 +310,13 @@ class PdMember:
             writer.when_applied(self._go_on_recovered)
             return
         self._membership = Membership(self.me.id, self._engine, writer, self._rng, self.store.speed, self._zone_return)
-        self._membership.write_own(self.me)
+        if has_moved := self._membership.has_moved(self.me):
+            self._membership.await_reports()
         self._are_ids_sure = self._engine.get(CF_DEFAULT, IDS_SURE_KEY) is not None
         rows = ReplicatedRows(self._engine, writer.stage)
-        core = PdCore(self._config, rows, self._rng, ids_are_sure=self._are_ids_sure, clock=self.store.time.clock)
+        clock = self.store.time.clock
+        core = PdCore(self._config, rows, self._rng, ids_are_sure=self._are_ids_sure, has_moved=has_moved, clock=clock)
+        self._membership.write_own(self.me)  # last, because afterwards nothing shows that it has moved
 
         def serve() -> None:
             self.core = core

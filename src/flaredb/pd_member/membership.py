@@ -13,6 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from flaredb.engine.base import Engine
+from flaredb.model.address import without_port
 from flaredb.model.commands import ChangeMembers, Operation, Request
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import PeerId, StoreId
@@ -93,6 +94,24 @@ class Membership:
         record = replace(record, priority=known.priority if known is not None else 0)
         if record != known:
             self._writer.stage([_put(record)])
+
+    def has_moved(self, me: MemberRecord) -> bool:
+        """True if no earlier leader has known this member where it runs now. Then the whole group may be a copy."""
+        known = self._find(me.id)
+        return known is None or me.is_elsewhere(known)
+
+    def await_reports(self) -> None:
+        """Send clients to no other member until it has told its URLs again."""
+        for record in read_members(self._engine):
+            if record.id != self._own_id:
+                hidden = replace(
+                    record,
+                    client_urls=tuple(map(without_port, record.client_urls)),
+                    raw_url=without_port(record.raw_url),
+                    txn_url=without_port(record.txn_url),
+                    is_unreported=True,
+                )
+                self._writer.stage([_put(hidden)])
 
     def poll(self, peer: Peer, now_ms: int, leader_zones: Sequence[str]) -> None:
         """Promote a learner that has caught up, or let a member lead that has a higher priority or a better zone."""

@@ -359,6 +359,7 @@ class _Store(msgspec.Struct, array_like=True, frozen=True):
     replaced_by: int = 0
     silence_ms: int = 0
     release: str = ""
+    is_unreported: bool = False
 
 
 def encode_store(store: StoreMeta) -> bytes:
@@ -381,6 +382,7 @@ def encode_store(store: StoreMeta) -> bytes:
             store.replaced_by,
             store.silence_ms,
             store.process.release,
+            store.is_unreported,
         )
     )
 
@@ -408,4 +410,5 @@ def decode_store(data: bytes) -> StoreMeta:
         StoreProcess(record.generation, record.process_token, record.release),
         StoreId(record.replaced_by),
         record.silence_ms,
+        record.is_unreported,
     )

@@ -159,7 +159,7 @@ def _store_id(session: Session, words: tuple[str, ...]) -> int:
     if len(words) != 2 or words[0] != "addr":
         raise click.UsageError(f'"{" ".join(words)}" is not a store: write its id, or addr HOST:PORT')
     for item in session.pd.stores():
-        if item.address == words[1]:
+        if item.shown_address == words[1]:
             return item.id
     raise PdRefused(404, f"no store has the address {words[1]}: list the stores with flaredb ctl store")
 
@@ -183,7 +183,7 @@ def _show_list(session: Session, stores: list[Store], none: str) -> None:
         table.rows.append(
             [
                 str(item.id),
-                item.address,
+                item.shown_address,
                 item.state,
                 str(item.leaders),
                 str(item.regions),
@@ -199,7 +199,7 @@ def _show_list(session: Session, stores: list[Store], none: str) -> None:
 def _facts(item: Store) -> Facts:
     pairs = [
         ("store", str(item.id)),
-        ("address", item.address),
+        ("address", item.shown_address),
         ("state", item.state),
         ("version", item.version),
         ("labels", _labels(item)),

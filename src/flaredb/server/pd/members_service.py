@@ -101,7 +101,7 @@ class MembersService:
             await asyncio.sleep(POLL_SECONDS)
             me, leader = self._loop.member.me, self._loop.leader()
             known = next((record for record in self._loop.member.members() if record.id == me.id), None)
-            if leader is None or (known and replace(known, priority=me.priority) == me):
+            if leader is None or (known and replace(known, priority=me.priority, site=known.site or me.site) == me):
                 continue
             if self._loop.leads:
                 with suppress(CallFailed, PdError):

@@ -72,7 +72,7 @@ class PdService:
         self._tls = tls
         self._signing_key = os.urandom(KEY_BYTES)
         self.own_timestamps = OwnTimestamps(loop, self._signing_key)
-        self.data_kinds = DataKindsQuery(lambda: (record.meta for record in loop.core.stores), tls)
+        self.data_kinds = DataKindsQuery(lambda: (record.meta.named for record in loop.core.stores), tls)
         self.proxies = TimestampProxies(self._connected_stores, monotonic_ms)
         self.bounds = ClientBounds(self.data_kinds)
         self._lookups = LookupCalls(loop, self.bounds)

@@ -28,7 +28,7 @@ def discovery_route(loop: PdLoop) -> web.RouteDef:
         stores = list(PdState(ReplicatedRows(loop.member.store.engine, lambda _: None)).stores())
         if not stores and not loop.serves:
             return refusal(503, "this member knows no stores yet")
-        return json_answer(target_groups(stores))
+        return json_answer(target_groups(store.named for store in stores))
 
     return web.get("/metrics/targets", targets)
 

@@ -1,0 +1,38 @@
+"""Tells a member of PD from a copy of its directory that is started elsewhere (ADR 22)."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import socket
+
+from flaredb.engine.base import Engine
+from flaredb.model.errors import ConfigError
+from flaredb.pd_member.members import read_cluster_id, read_members
+from flaredb.security.tls import Tls
+from flaredb.server.machine import machine_id
+from flaredb.server.roll_call.addresses import try_address
+from flaredb.server.roll_call.plan import member_targets
+from flaredb.wire.pd_members import LocalMember
+
+
+def site_of(data_path: str) -> int:
+    """A number above 0 that differs for two directories in use, even for a cloned machine with the same addresses."""
+    name = f"{machine_id()} {socket.gethostname()} {os.path.join(os.getcwd(), data_path)}"
+    return int.from_bytes(hashlib.sha256(os.fsencode(name)).digest()[:7]) + 1
+
+
+async def refuse_copy(engine: Engine, me: LocalMember, site: int, tls: Tls) -> None:
+    """Raise ConfigError if the member still runs at its former site: its group would let this one replace it."""
+    former = next((record for record in read_members(engine) if record.id == me.member_id), None)
+    if former is None or former.site == site:
+        return
+    targets = member_targets(former, read_cluster_id(engine), me.group_id)
+    failures = await asyncio.gather(*(try_address(target, tls) for target in targets))
+    if None in failures:
+        raise ConfigError(
+            f'{engine.path} is a copy of the data directory of PD\'s member "{former.name}", which is running at '
+            f"{targets[failures.index(None)].address}. To move that member, stop it first; for a second cluster, "
+            "start with empty directories and restore a backup"
+        )
