@@ -340,3 +340,10 @@ def test_an_import_does_not_call_an_unconfirmed_batch_unwritten(rig: Rig, monkey
     monkeypatch.setattr(Transaction, "put_many", unanswered)
     rig.stdin(b'{"key": "k", "value": "v"}')
     assert "no write was confirmed; import it again" in rig.kv("import", "-").err
+
+
+def test_an_export_keeps_the_mode_of_the_file_that_it_replaces(rig: Rig, tmp_path: Path) -> None:
+    rig.db.put(b"a", b"1")
+    (file := tmp_path / "dump.jsonl").touch(0o600)
+    rig.kv("export", str(file), "--force")
+    assert (file.stat().st_mode & 0o777, file.stat().st_size > 0) == (0o600, True)

@@ -7,7 +7,6 @@ and Go demand of an X.509 certificate.
 from __future__ import annotations
 
 import ipaddress
-import os
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -21,6 +20,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
+from flaredb.security.files import replacing
 
 CA_CERT, CA_KEY = "ca.crt", "ca.key"
 NODE = "node"
@@ -302,10 +302,6 @@ def _make_directory(directory: Path) -> None:
 
 
 def _write(path: Path, content: bytes, mode: int) -> None:
-    """Replace a file atomically, so that a running process never reads half of it."""
-    unfinished = path.with_name(f".{path.name}.{os.getpid()}.tmp")
-    unfinished.unlink(missing_ok=True)
-    with open(os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
-        file.write(content)
-        os.fchmod(file.fileno(), mode)
-    unfinished.replace(path)
+    """``mode`` is that of a new file. A key is never open to all, even if the former one was."""
+    with replacing(path, mode, mode | 0o770) as file:
+        file.buffer.write(content)

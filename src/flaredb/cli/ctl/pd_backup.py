@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from flaredb.cli.grammar import CommonGroup, Session, pass_session
+from flaredb.security.files import replacing
 
 
 @click.group(cls=CommonGroup, short_help="back up what only PD knows")
@@ -21,7 +22,6 @@ def pd() -> None:
 def backup(session: Session, file: Path) -> None:
     """Write PD's state to FILE, less than a megabyte. `flaredb pd recover --from-backup FILE` restores it."""
     answer = session.pd.get("/backup")
-    unfinished = file.with_name(f"{file.name}.tmp")
-    unfinished.write_text(json.dumps(answer) + "\n", encoding="utf-8")
-    unfinished.replace(file)
+    with replacing(file) as target:
+        target.write(json.dumps(answer) + "\n")
     session.say(f"cluster {answer['cluster_id']}: {len(answer['rows'])} records written to {file}")

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import io
 import math
-import os
 import sys
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -22,6 +21,7 @@ from flaredb.cli.kv.csv_layout import PLAIN, TXN
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
+from flaredb.security.files import replacing
 
 TELL_EVERY = 1_000
 ASKED_PAIRS = 128
@@ -140,13 +140,5 @@ def open_target(name: str, force: bool) -> Iterator[TextIO]:
         return
     if Path(name).exists() and not force:
         raise click.UsageError(f"{name} exists: add --force to replace it")
-    unfinished = Path(f"{name}.{os.getpid()}.part")
-    try:
-        with unfinished.open("w", encoding="utf-8", newline="") as file:
-            yield file
-            file.flush()
-            os.fsync(file.fileno())
-        unfinished.replace(name)
-    except BaseException:
-        unfinished.unlink(missing_ok=True)
-        raise
+    with replacing(Path(name)) as file:
+        yield file
