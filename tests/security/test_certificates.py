@@ -6,9 +6,13 @@ import ssl
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from flaredb.model.errors import ConfigError
 from flaredb.security.certificates import create_ca, create_client, create_node, is_signed_by, read_facts
+from flaredb.server.settings.security import StoreSecuritySettings
 
 
 def shake_hands(server_files: Path, client_files: Path, client_name: str, host: str) -> None:
@@ -117,3 +121,33 @@ def test_what_is_missing_is_named(tmp_path: Path) -> None:
         create_client(tmp_path, "app")
     with pytest.raises(ConfigError, match="part of a file name"):
         create_client(tmp_path, "../app")
+
+
+@pytest.mark.parametrize("uses", [None, [ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE, ExtendedKeyUsageOID.CLIENT_AUTH]])
+def test_only_server_auth_makes_a_node(uses, tmp_path: Path) -> None:
+    create_ca(tmp_path)
+    create_node(tmp_path, ["10.0.0.7"])
+    path = tmp_path / "node.crt"
+    files = {"ca_path": str(tmp_path / "ca.crt"), "cert_path": str(path), "key_path": str(tmp_path / "node.key")}
+    StoreSecuritySettings(**files).load([])
+    old = x509.load_pem_x509_certificate(path.read_bytes())
+    times = old.not_valid_before_utc, old.not_valid_after_utc
+    draft = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), 1, *times)
+    if uses:
+        draft = draft.add_extension(x509.ExtendedKeyUsage(uses), critical=False)
+    key = serialization.load_pem_private_key((tmp_path / "ca.key").read_bytes(), None)
+    path.write_bytes(draft.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
+    assert not read_facts(path)[0].may_serve
+    with pytest.raises(ConfigError, match="serverAuth"):
+        StoreSecuritySettings(**files).load([])
+    StoreSecuritySettings(**files, cert_allowed_stores=("10.0.0.7",)).load([])
+
+
+def test_renewed_files_keep_their_modes_but_no_key_is_public(tmp_path: Path) -> None:
+    create_ca(tmp_path)
+    for before, after in [(0o640, 0o640), (0o644, 0o640)]:
+        create_node(tmp_path, ["10.0.0.7"], overwrite=True)
+        (tmp_path / "node.crt").chmod(0o600)
+        (tmp_path / "node.key").chmod(before)
+        create_node(tmp_path, ["10.0.0.7"], overwrite=True)
+        assert [(tmp_path / name).stat().st_mode & 0o777 for name in ("node.crt", "node.key")] == [0o600, after]

@@ -267,7 +267,7 @@ def _load_all(path: Path) -> list[x509.Certificate]:
 def _facts(certificate: x509.Certificate) -> CertificateFacts:
     names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     alternatives: tuple[str, ...] = ()
-    is_ca, may_serve = False, True
+    is_ca = may_serve = False
     with suppress(x509.ExtensionNotFound):
         found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         kinds = (x509.DNSName, x509.IPAddress, x509.UniformResourceIdentifier)
@@ -276,7 +276,7 @@ def _facts(certificate: x509.Certificate) -> CertificateFacts:
         is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     with suppress(x509.ExtensionNotFound):
         uses = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-        may_serve = ExtendedKeyUsageOID.SERVER_AUTH in uses or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in uses
+        may_serve = ExtendedKeyUsageOID.SERVER_AUTH in uses
     return CertificateFacts(
         str(names[0].value) if names else "",
         alternatives,

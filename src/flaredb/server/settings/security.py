@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Literal
 
 from flaredb.model.address import Address
@@ -113,6 +114,8 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
         tls = Tls(self.files)
         if tls:
             tls.check()
+        if tls and local_client is None:  # a directory makes its own certificates
+            self._check_is_node()
         hosts = tuple(own_hosts)
         return Security(
             tls,
@@ -128,6 +131,16 @@ class SecuritySettings(Section, frozen=True, kw_only=True):
             _networks("security.allow-plain-clients-from", self.allow_plain_clients_from, hosts),
             local_client=local_client,
         )
+
+    def _check_is_node(self) -> None:
+        """Raise ConfigError if the other nodes would take this process for a client."""
+        from flaredb.security.certificates import read_facts  # loads slowly, and plain processes do not need it
+
+        if not (self.cert_allowed_stores or self.cert_allowed_pd or read_facts(Path(self.cert_path))[0].may_serve):
+            raise ConfigError(
+                f"{self.cert_path} is not a node's certificate, because it lacks the extended key usage serverAuth: "
+                "issue one with serverAuth and clientAuth, as flaredb cert create-node does"
+            )
 
 
 class StoreSecuritySettings(SecuritySettings, frozen=True, kw_only=True):
