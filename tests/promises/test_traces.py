@@ -79,10 +79,9 @@ def test_attempts_and_conflicts(off, traces):
     own = [(span.attributes["flaredb.attempt"], span.name) for span in spans if span.name != "update"]
     assert own == [(attempt, name) for attempt in (1, 2, 3) for name in ("get", "put", "commit")]
     assert [(it["flaredb.attempt"], it["db.collection.name"]) for it in conflicts(txn)] == [(1, "pages"), (2, "pages")]
-    assert all("(3) of table 'pages'" in each["exception.message"] for each in conflicts(txn))
 
 
-def test_a_block_that_loses_names_its_key_only_in_messages(off, traces):
+def test_a_block_that_loses_does_not_name_its_key(off, traces):
     async def test(rig):
         view = (await rig.open()).view("", "json")
 
@@ -102,9 +101,8 @@ def test_a_block_that_loses_names_its_key_only_in_messages(off, traces):
     assert [span.name for span in children(spans, txn)] == ["get", "put", "commit"]
     assert (txn.attributes["error.type"], len(conflicts(txn))) == ("ConflictError", 1)
     waiter = [span for span in spans if span.name == "put"][-1]
-    assert [event.name for event in waiter.events] == ["lock wait", "conflict", "exception"]
-    told = [item for span in spans for each in (span, *span.events) for item in each.attributes.items()]
-    assert {name for name, value in told if "secret" in str(value)} == {"exception.message", "exception.stacktrace"}
+    assert [event.name for event in waiter.events] == ["lock wait", "conflict"]
+    assert not [span.name for span in spans if "secret" in span.to_json()]
 
 
 @pytest.mark.thorough

@@ -18,6 +18,7 @@ from flaredb.client.core.limits import in_seconds
 from flaredb.client.directory.naming import path_of
 from flaredb.client.views import aio_view, sync_view
 from flaredb.integrations import typed_json
+from flaredb.integrations.session_ids import without_ids
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -203,10 +204,11 @@ class SessionMiddleware:
                 if was_accessed or after != before:
                     _vary_by_cookie(headers)
                 is_over = stored is not None and (session.was_cleared or not scope["session"])
-                if is_over:
-                    await self._db.delete_many([self._id_key(token), self._key(token)], idempotent=True)
                 if is_over or after != before or (stored and session.modified):
-                    cookie = await self._store("" if is_over or not stored else token, after)
+                    with without_ids():
+                        if is_over:
+                            await self._db.delete_many([self._id_key(token), self._key(token)], idempotent=True)
+                        cookie = await self._store("" if is_over or not stored else token, after)
                     headers += [(b"set-cookie", cookie.encode())] if cookie else []
                 message["headers"] = headers
             await send(message)
@@ -234,7 +236,8 @@ class SessionMiddleware:
 
     async def _read(self, token: str) -> dict[str, Any] | None:
         """The session with this name, None if it has ended."""
-        id_value, data = await self._db.get_many([self._id_key(token), self._key(token)])
+        with without_ids():
+            id_value, data = await self._db.get_many([self._id_key(token), self._key(token)])
         try:
             return None if id_value is None or data is None else typed_json.loads(data)
         except typed_json.UnknownType:

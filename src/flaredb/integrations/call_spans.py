@@ -84,8 +84,7 @@ class CallSpan:
             if isinstance(error, Exception) and self.span.is_recording():
                 (self.txn or self).note_conflict(error)
                 self.span.set_attribute("error.type", type(error).__name__)
-                self.span.record_exception(error)
-                self.span.set_status(StatusCode.ERROR, str(error))
+                self.span.set_status(StatusCode.ERROR)  # without the message, which may have keys and values
             self.release("its caller")
 
     def hold(self, plan: object) -> None:
@@ -140,11 +139,10 @@ class CallSpan:
         self.note_outcome(step, outcome)
 
     def note_conflict(self, error: Exception, name: str = "conflict") -> None:
-        """Add an event if ``error`` is a conflict that has none yet. Its key appears only in the error's message."""
+        """Add an event if ``error`` is a conflict that has none yet."""
         if isinstance(error, ConflictError | DeadlockError | LockTimeoutError) and "_is_traced" not in vars(error):
             vars(error)["_is_traced"] = True
-            told = {"error.type": type(error).__name__, "exception.message": str(error)}
-            self._add_event(name, error.key, {"flaredb.attempt": self.attempts, **told})
+            self._add_event(name, error.key, {"flaredb.attempt": self.attempts, "error.type": type(error).__name__})
 
     def _add_event(self, name: str, key: bytes | None, attributes: dict[str, Any]) -> None:
         if self.span.is_recording():

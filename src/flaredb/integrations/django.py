@@ -33,6 +33,7 @@ from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, NotSupportedError
 from flaredb.integrations import typed_json
+from flaredb.integrations.session_ids import without_ids
 
 PREFIX = "django-cache/"
 
@@ -113,6 +114,7 @@ class FlareDBCache(BaseCache):
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
         return None if seconds is None else float(in_seconds(seconds))
 
+    @without_ids()
     def add(self, key: str, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Write a value unless there is one. True if it was written."""
         ttl = self._ttl(timeout)
@@ -120,6 +122,7 @@ class FlareDBCache(BaseCache):
             return not self.has_key(key, version)
         return self._db.put_if_absent(self._key(key, version), self._encode(value), ttl=ttl)
 
+    @without_ids()
     def get(self, key: str, default: Any = None, version: int | None = None) -> Any:
         """The value, ``default`` if there is none."""
         return self._decode(self._db.get(self._key(key, version)), default)
@@ -134,6 +137,7 @@ class FlareDBCache(BaseCache):
         found = self._get_or_discard(key, version)
         return super().get_or_set(key, default, timeout, version) if found is _MISSING else found
 
+    @without_ids()
     def _get_or_discard(self, key: str, version: int | None) -> Any:
         """The value or _MISSING. One that cannot be rebuilt is deleted, because ``add`` would never replace it."""
         made = self._key(key, version)
@@ -154,6 +158,7 @@ class FlareDBCache(BaseCache):
         """Write a value."""
         self.set_many({key: value}, timeout, version)
 
+    @without_ids()
     def touch(self, key: str, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Let a value live ``timeout`` seconds from now. False if there is none."""
         ttl = self._ttl(timeout)
@@ -162,6 +167,7 @@ class FlareDBCache(BaseCache):
             return self._db.persist(made)
         return self._db.expire(made, ttl) if ttl > 0 else self.delete(key, version)
 
+    @without_ids()
     def delete(self, key: str, version: int | None = None) -> bool:
         """Remove a value. False if there was none."""
         made = self._key(key, version)
@@ -172,6 +178,7 @@ class FlareDBCache(BaseCache):
             self._db.delete(made)
             return had_value
 
+    @without_ids()
     def get_many(self, keys: Iterable[str], version: int | None = None) -> dict[str, Any]:
         """The values of those keys that have one."""
         made = {self._key(key, version): key for key in keys}
@@ -181,6 +188,7 @@ class FlareDBCache(BaseCache):
                 found[made[key]] = self._serializer.loads(data)
         return found
 
+    @without_ids()
     def set_many(
         self, data: Mapping[str, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[str]:
@@ -193,10 +201,12 @@ class FlareDBCache(BaseCache):
             self._db.put_many(pairs, ttl=ttl, idempotent=True)
         return []
 
+    @without_ids()
     def delete_many(self, keys: Iterable[str], version: int | None = None) -> None:
         """Remove many values."""
         self._db.delete_many([self._key(key, version) for key in keys], idempotent=True)
 
+    @without_ids()
     def has_key(self, key: str, version: int | None = None) -> bool:
         """True if the key has a value."""
         data = self._db.get(self._key(key, version))
@@ -204,6 +214,7 @@ class FlareDBCache(BaseCache):
             return self._decode(data, _MISSING) is not _MISSING
         return data is not None
 
+    @without_ids()
     def incr(self, key: str, delta: int = 1, version: int | None = None) -> int:
         """Add to an integer, in one step for all processes. Errors: ValueError if the key has no value."""
         db, made = self._db, self._key(key, version)
@@ -231,6 +242,7 @@ class FlareDBCache(BaseCache):
             raise partial_write(error, f"{delta} was added, but the key may have had no value") from error
         return None
 
+    @without_ids()
     def clear(self) -> None:
         """Remove all values of this cache: the keys with its prefix."""
         db, prefix = self._db, self._prefix.encode()

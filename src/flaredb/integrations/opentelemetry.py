@@ -24,7 +24,7 @@ from typing import Any
 from opentelemetry.trace import Tracer, TracerProvider, get_tracer, use_span
 
 from flaredb import __version__, aio
-from flaredb.client.core.errors import ClientError, ConflictError, shown
+from flaredb.client.core.errors import ClientError, ConflictError
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.one_request import OneRequest
 from flaredb.client.core.steps import Immediate, Plan
@@ -262,7 +262,7 @@ def _traced_lost_swap(note_lost: _Method) -> _Method:
     def lost(attempts: Any) -> None:
         call, key = None if attempts.needs_transaction else _running_call(), attempts._name
         if call is not None:
-            call.note_conflict(ConflictError(f"key {shown(key)} has changed since this call read it", key=key))
+            call.note_conflict(ConflictError("the key has changed", key=key))
         note_lost(attempts)
         if call is not None:
             call.attempts += 1
