@@ -75,9 +75,15 @@ class Denied(RegionError):
 
     retryable = False
 
-    def __init__(self, name: str, what: str) -> None:
-        super().__init__(f'{DENIED}client "{name}" may not {what}; see `flaredb ctl rights show`')
-        self.name = name
+    def __init__(self, name: str, what: str, keys: tuple[bytes, ...] = (), is_bound: bool = False) -> None:
+        """``keys``: one, or the start and the end of a range. ``is_bound``: as for ``readable_key``."""
+        from flaredb.model.notation import readable_key, readable_range  # a directory is launched without them
+
+        self.name, self.keys = name, keys
+        self.reason = f'client "{name}" may not {what}'
+        """For logs, which hide keys."""
+        shown = [readable_range(*keys)] if len(keys) > 1 else [readable_key(key, bound=is_bound) for key in keys]
+        super().__init__(f"{DENIED}{' '.join([self.reason, *shown])}; see `flaredb ctl rights show`")
 
 
 DAMAGED = "DATA_LOSS: "

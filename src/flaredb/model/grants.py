@@ -96,6 +96,6 @@ class Access:
         self.writable = Prefixes(prefix for prefix, may_write in grant.prefixes.items() if may_write)
         self.may_collect = grant.may_collect
 
-    def denied(self, what: str) -> Denied:
+    def denied(self, what: str, *keys: bytes, is_bound: bool = False) -> Denied:
         """The error for something that it may not do."""
-        return Denied(self.name, what)
+        return Denied(self.name, what, keys, is_bound)

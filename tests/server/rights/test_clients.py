@@ -132,16 +132,30 @@ def test_refusals_are_logged_but_not_all(rig):
     log = rig.cluster.stores[0].child.log_path
     assert wait_until(lambda: "flooder" in log.read_text(), HANG_S)
     lines = [line for line in log.read_text().splitlines() if "flooder" in line]
-    assert "b/wanted" in lines[0]
+    assert ("may not read key" in lines[0], "b/wanted" in log.read_text()) == (True, False)
     assert len(lines) <= 10 * LINES_MAX
 
 
-def test_a_change_below_a_wider_grant_says_what_remains(rig):
-    assert not rig.try_rights("grant", "wide", "--prefix", "w/", "--prefix", "w/a/").err
-    assert "may still read w/a/, by its grant of w/" in rig.try_rights("revoke", "wide", "--prefix", "w/a/").err
-    rig.rights("grant", "wide", "--prefix", "w/", "--write")
-    assert "write w/a/, by its grant of w/" in rig.try_rights("grant", "wide", "--prefix", "w/a/").err
-    assert not rig.try_rights("revoke", "wide", "--prefix", "w/", "--prefix", "w/a/").err
+def test_a_change_fails_if_the_access_that_it_takes_away_remains(rig):
+    def left(*words):
+        ran = rig.try_rights(*words)
+        assert ran.code == bool(ran.err), ran
+        return ran.err
+
+    assert not left("grant", "wide", "--prefix", "w/", "--prefix", "w/a/", "--prefix", "w/b/")
+    assert "may still read w/a/, by its grant of w/" in left("revoke", "wide", "--prefix", "w/a/")
+    assert "may still read w/b/, by its grant of w/b/" in left("revoke", "wide", "--prefix", "w/")
+    assert not left("grant", "wide", "--prefix", "w/", "--write")
+    assert "write w/a/, by its grant of w/" in left("grant", "wide", "--prefix", "w/a/")
+    assert not left("grant", "wide", "--prefix", "")
+    assert not left("revoke", "wide", "--prefix", "", "--prefix", "w/", "--prefix", "w/a/", "--prefix", "w/b/")
+    rig.rights("disable")
+    try:
+        assert not left("grant", "wide", "--prefix", "w/")
+        assert "flaredb ctl rights enable" in left("revoke", "wide")
+    finally:
+        rig.rights("enable")
+    assert "wide" not in rig.rights("show")
 
 
 def test_the_commands(rig):

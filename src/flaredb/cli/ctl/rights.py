@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Any
 
 import click
@@ -13,7 +12,7 @@ from flaredb.cli.output import Column, Table, chosen
 from flaredb.cli.terminal import echo
 from flaredb.model.keys import format_key
 from flaredb.model.notation import readable_key
-from flaredb.status.pd_http import PdRefused, PdUnreachable
+from flaredb.status.pd_http import PdRefused
 from flaredb.status.words import named
 
 _PREFIX = click.option(
@@ -26,7 +25,8 @@ _GC = click.option("--gc", is_flag=True, help="moving the GC safe point, with al
 def rights() -> None:
     """Which clients may read and write which keys. NAME is the common name of a client's certificate.
 
-    Operators and nodes may do everything. A change has exit status 1 if a store has not confirmed it.
+    Operators and nodes may do everything. A change has exit status 1 if a store has not confirmed it, or if NAME keeps
+    access that it should take away.
     """
 
 
@@ -83,10 +83,7 @@ def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write
     if not prefixes and (write or not gc):
         raise click.UsageError("give the keys with --prefix; --prefix '' means all keys")
     body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "write": write, "gc": gc}
-    status = _change(session, "grant", body, "granted")
-    if prefixes and not write:
-        _warn_of_wider_grants(session, name, prefixes, only_writing=True)
-    return status
+    return _change(session, "grant", body, "granted")
 
 
 @rights.command("revoke")
@@ -97,27 +94,7 @@ def grant_rights(session: Session, name: str, prefixes: tuple[bytes, ...], write
 def revoke_rights(session: Session, name: str, prefixes: tuple[bytes, ...], gc: bool) -> int:
     """Revoke grants of NAME; without options, all of them."""
     body = {"name": name, "prefixes": [prefix.hex() for prefix in prefixes], "gc": gc}
-    status = _change(session, "revoke", body, "revoked")
-    if prefixes:
-        _warn_of_wider_grants(session, name, prefixes, only_writing=False)
-    return status
-
-
-def _warn_of_wider_grants(session: Session, name: str, prefixes: tuple[bytes, ...], *, only_writing: bool) -> None:
-    """Grants add up, so the change may have left a right that it seems to take away."""
-    with suppress(PdRefused, PdUnreachable):  # the change itself has succeeded
-        own = [
-            each for grant in session.pd.get("/rights")["grants"] if grant["name"] == name for each in grant["prefixes"]
-        ]
-        held = sorted((not each["write"], bytes.fromhex(each["prefix"])) for each in own)
-        for prefix in prefixes:
-            for is_read_only, wider in held:
-                if prefix.startswith(wider) and not (only_writing and is_read_only):
-                    right = f"{'read' if is_read_only else 'read and write'} {readable_key(prefix)}"
-                    echo(
-                        f'flaredb: warning: "{name}" may still {right}, by its grant of {readable_key(wider)}', err=True
-                    )
-                    break
+    return _change(session, "revoke", body, "revoked")
 
 
 @rights.command("enable")
@@ -152,4 +129,6 @@ def _change(session: Session, order: str, body: dict[str, Any], done: str) -> in
     session.show(
         answer, f"{done}, but these stores apply the previous rights until they reach PD: {late}" if late else done
     )
-    return 1 if late else 0
+    for remaining in answer.get("remaining", ()):
+        echo(f"flaredb: {remaining}", err=True)
+    return 1 if late or answer.get("remaining") else 0

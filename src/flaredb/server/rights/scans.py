@@ -10,7 +10,6 @@ from flaredb.model.commands import Scan
 from flaredb.model.errors import Denied
 from flaredb.model.grants import Access
 from flaredb.model.keys import encode_memcomparable
-from flaredb.model.notation import readable_range
 from flaredb.model.region import Region
 from flaredb.txn.commands import KvScan
 
@@ -23,7 +22,7 @@ def clip(scan: Scan | KvScan, access: Access, region: Region | None, user_agent:
     start, end = _bounds(scan)
     if access.readable.covers(start, end):
         return None
-    denied = access.denied(f"read all keys of {readable_range(start, end)}")
+    denied = access.denied("read all keys of", start, end)
     parts = access.readable.parts_of(start, end)
     if not parts or (parts[-1][1] != end if scan.reverse else parts[0][0] != start):
         raise denied

@@ -73,6 +73,8 @@ class RightsTable:
             del self._logged[next(iter(self._logged))]
         self._logged[denied.name] = since_s, count + 1
         if count < LINES_MAX:
-            more = {"count": left_out + 1} if left_out else {}
-            log_event(log, logging.WARNING, "a client lacks a right", address=caller.host, reason=str(denied), **more)
+            more: dict[str, object] = {"count": left_out + 1} if left_out else {}
+            if denied.keys:
+                more |= {"range": denied.keys} if len(denied.keys) > 1 else {"key": denied.keys[0]}
+            log_event(log, logging.WARNING, "a client lacks a right", address=caller.host, reason=denied.reason, **more)
         return denied
