@@ -132,6 +132,18 @@ async def test_addresses_outlive_the_process_while_pd_is_away() -> None:
         await addresses.resolve(StoreId(4))
 
 
+async def test_an_address_outlives_a_move_of_pd() -> None:
+    """Otherwise a store that cannot reach PD would lose the other stores too."""
+    answers = [store(2, peer_address="10.0.0.2:20170"), store(2, peer_address="10.0.0.2:0")]
+
+    async def get_store(_store_id: StoreId) -> StoreMeta:
+        return answers.pop(0)
+
+    addresses = StoreAddresses(get_store, fresh_ms=0)
+    assert [await addresses.resolve(StoreId(2)) for _ in range(2)] == ["10.0.0.2:20170"] * 2
+    assert not answers
+
+
 async def test_an_empty_store_waits_for_pd_as_long_as_it_takes(
     tmp_path: Path, pd: FakePd, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

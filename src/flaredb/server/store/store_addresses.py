@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 
 from flaredb.engine.base import CF_META, Engine
 from flaredb.lazy_dataclasses import dataclass
+from flaredb.model.address import without_port
 from flaredb.model.cluster import NodeState, StoreMeta, StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import ADDRESSES_END, ADDRESSES_START, address_key, decode_address_key
@@ -46,7 +47,7 @@ class StoreAddresses:
                 self._known[decode_address_key(key)] = _Known(load_record(value, str), float("-inf"))
 
     async def resolve(self, store_id: StoreId) -> str:
-        """Return host:port for Raft messages to ``store_id``; the last known one if PD does not answer.
+        """Return host:port for Raft messages to ``store_id``; the last known one if PD tells none.
 
         Errors: PdStoreTombstone for a removed store; PdRefused for an unknown one; PdUnavailable if PD does not answer
         and nothing is known.
@@ -68,7 +69,8 @@ class StoreAddresses:
         if store.state is StoreState.TOMBSTONE or store.node_state is NodeState.REMOVED:
             self._forget(store_id)
             raise PdStoreTombstone(f"store {store_id} was removed from the cluster")
-        return self._learn(store_id, store.peer_address or store.address, now_s)
+        address = store.peer_address or store.address
+        return self._learn(store_id, known.address if known and address == without_port(address) else address, now_s)
 
     def heard(self, store_id: StoreId, address: str) -> None:
         """Take an address from the store itself. Ignored for stores that were never resolved."""
