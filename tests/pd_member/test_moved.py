@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from flaredb.model.cluster import StoreStats
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.messages import GetAllStores, GetStore, PutStore, ReportRegion, ReportStore
+from flaredb.pd.cluster.stores import REPORTS_DUE_MS
 from flaredb.pd_member.messages import PutMember
 from tests.pd.helpers import heartbeat, store
 from tests.pd_member.rig import Group
@@ -68,6 +69,19 @@ def test_each_store_is_named_once_it_has_reported(changed):
     group.ask_surely(ReportStore(StoreStats(2)))
     assert named(group) == (1, 2, 3)
     assert group.ask_surely(GetStore(2)).meta.address == STORES[2].address
+
+
+def test_a_call_waits_for_a_store_that_is_about_to_report():
+    group = serving(1)
+    (node,) = group.nodes
+    start(node, site=2)
+    token = group.send(group.await_leader(), GetStore(2))
+    group.ask(ReportStore(StoreStats(2)))
+    assert group.answers[token].meta.address == STORES[2].address
+    group.round(REPORTS_DUE_MS)
+    asked_ms = group.now_ms
+    assert group.ask_surely(GetStore(3)).meta.address.endswith(":0")
+    assert group.now_ms - asked_ms < PdConfig().hold_ms
 
 
 def test_no_leader_of_a_copied_group_names_the_servers_of_the_original():

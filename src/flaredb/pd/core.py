@@ -272,8 +272,8 @@ class PdCore:
             early, self._early = self._early, []
             for called in early:
                 self._call(called)
-        if handlers.regions_changed:
-            handlers.regions_changed = False
+        if handlers.may_answer:
+            handlers.may_answer = False
             self._poll_again()
         for called in self._waiting.take_due(self._now_ms):
             result = handlers.handle(called.call)
