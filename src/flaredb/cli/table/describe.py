@@ -11,8 +11,8 @@ import msgspec
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Call, check_database_only, data_command
 from flaredb.cli.output import Column, Table
-from flaredb.cli.table.opening import opened, table_command, view_option
-from flaredb.cli.terminal import visible
+from flaredb.cli.table.opening import IN_VIEWS, opened, table_command, view_option
+from flaredb.cli.terminal import echo, visible
 from flaredb.client.tables import aio_check
 from flaredb.client.tables.aio_jobs import LONG_CALL_S, Jobs
 from flaredb.client.tables.aio_names import table_names
@@ -38,8 +38,9 @@ async def list_(call: Call, view: bytes | None) -> None:
                 [visible(layout.name), str(definition.version), *(visible(", ".join(each)) for each in (key, indexes))]
             )
     columns = [Column("table"), Column("version", is_number=True), Column("key"), Column("indexes", may_wrap=True)]
-    note = "" if found else "There are no tables here. Those of a view need --view PREFIX."
-    call.session.show(found, Table(columns, rows, note))
+    call.session.show(found, Table(columns, rows))
+    if not found:
+        echo(f"flaredb: there are no tables here; {IN_VIEWS}", err=True)
 
 
 @table_command("show")

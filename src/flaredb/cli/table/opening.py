@@ -30,6 +30,9 @@ view_option = click.option(
 )
 
 
+IN_VIEWS = "the tables of a view need --view PREFIX"
+
+
 def table_command(name: str, **options: Any) -> Callable[[DataCommand], click.Command]:
     """As data_command, with --view, and without the options for raw data."""
     return lambda work: data_command(name, is_bulk=True, has_raw=False, **options)(view_option(work))
@@ -41,7 +44,8 @@ async def opened(call: Call, reader: Any, view: bytes | None, name: str, advice:
     if (data := await reader.get(layout.definition)) is None:
         names = await table_names(call.database, view or b"", call.timeout_s)
         where = "view" if view else "database"
-        text = f"the {where} has no table {name!r}{suggestion(name, names):.200}"
+        hint = suggestion(name, names) if names else f"; {IN_VIEWS}"
+        text = f"the {where} has no table {name!r}{hint:.200}"
         raise TableError(text + (advice.removeprefix(".") if text.endswith("?") else advice))
     return StoredTable(layout, layout.parse(data))
 
