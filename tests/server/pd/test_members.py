@@ -42,12 +42,14 @@ class Members:
     """Three nodes in one event loop."""
 
     def __init__(self, directory: Path) -> None:
-        picker = PortPicker()
-        ports = {f"pd{number}": (picker.pick(), picker.pick()) for number in (1, 2, 3)}
-        initial = ",".join(f"{name}=http://127.0.0.1:{peer}" for name, (_, peer) in ports.items())
-        self._ports = ports
-        self._initial = initial
-        self.nodes = {name: self.make(name, directory / name) for name in ports}
+        self._picker = PortPicker()
+        self._ports: dict[str, tuple[int, int]] = {}
+        self.choose_ports("pd1", "pd2", "pd3")
+        self.nodes = {name: self.make(name, directory / name) for name in self._ports}
+
+    def choose_ports(self, *names: str) -> None:
+        self._ports |= {name: (self._picker.pick(), self._picker.pick()) for name in names}
+        self._initial = ",".join(f"{name}=http://127.0.0.1:{peer}" for name, (_, peer) in self._ports.items())
 
     def make(self, name: str, directory: Path) -> PdNode:
         client, peer = self._ports[name]
@@ -184,6 +186,26 @@ async def test_a_copy_of_a_running_member_is_recognised_later(members: Members) 
             await node._members._generation.renew()
     for node in members.nodes.values():
         await until(lambda node=node: all(generation_of(other, node) > 1 for other in members.nodes.values()))  # type: ignore[misc]
+
+
+async def test_members_move_one_by_one_and_all_at_once(members: Members, tmp_path: Path) -> None:
+    def is_known_to_all() -> bool:
+        urls = {(f"http://{node.address}",) for node in members.nodes.values()}
+        seen = [{record.client_urls for record in node.loop.member.members()} for node in members.nodes.values()]
+        return seen == [urls] * 3 and members.leader() is not None
+
+    for names in (["pd1"], ["pd2"], ["pd3"], ["pd1", "pd2", "pd3"]):
+        await asyncio.gather(*(members.lose(members.nodes[name]) for name in names))
+        members.choose_ports(*names)
+        for name in names:
+            members.nodes[name] = members.make(name, (tmp_path / name).rename(tmp_path / f"{name}.moved"))
+        await asyncio.gather(*(members.nodes[name].start() for name in names))
+        await until(is_known_to_all)
+        await asyncio.gather(*(members.lose(members.nodes[name]) for name in names))
+        for name in names:
+            members.nodes[name] = members.make(name, (tmp_path / f"{name}.moved").rename(tmp_path / name))
+        await asyncio.gather(*(members.nodes[name].start() for name in names))
+        await until(is_known_to_all)
 
 
 def generation_of(seen_by: PdNode, node: PdNode) -> int:
