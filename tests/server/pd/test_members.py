@@ -137,7 +137,7 @@ async def test_a_member_that_leads_no_longer_frees_what_it_knew(
     monkeypatch.setattr(backup_worker, "SETTLED_POLLS", 1)
     monkeypatch.setattr(backup_worker.BackupWorker, "back_up_if_due", back_up_if_due)
     async with calling(await members.await_leader()) as rig:
-        await rig.bootstrap()
+        await rig.report(await rig.bootstrap())
     await asyncio.wait_for(looked.wait(), HANG_S)
     first = await members.await_leader()
     history, regions = weakref.ref(first.loop.core.heat), weakref.ref(first.loop.core.regions)

@@ -191,8 +191,8 @@ def test_a_commit_after_a_revocation_is_refused_and_no_conflict(rig):
 
 
 def test_a_client_sees_its_own_grants_as_they_are_in_force(rig):
-    rig.rights("grant", "nested", "--prefix", "n/", "--write")
     rig.rights("grant", "nested", "--prefix", "n/below/")
+    rig.rights("grant", "nested", "--prefix", "n/", "--write")
     shown = run("ctl", "rights", "show", "--pd", rig.url("nested")).out
     rows = [line.split("\t") for line in shown.splitlines() if line.endswith("yes")]
     assert rows == [["nested", prefix, "read, write", "yes"] for prefix in ("b'n/'", "b'n/below/'")]
