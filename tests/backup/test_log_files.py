@@ -11,6 +11,7 @@ from flaredb.backup.segments import Segment, list_segments, piece_name, read_con
 from flaredb.backup.storage import DirectoryStorage
 from flaredb.backup.upkeep import keep_newest, verify_logs
 from flaredb.backup.windows import find_windows, offset_of, read_changes
+from flaredb.model.restores import HalfRestored, Restore
 from flaredb.model.timestamps import Offset
 from tests.backup.logs import LOG, add_base, add_segments, all_changes, all_ranges, changes_of, spans, ts
 
@@ -46,6 +47,13 @@ def test_the_second_format_is_read():
     assert all_changes(storage, window) == [(ts(2), 5, b"a", b"1", 0), (ts(3), 6, b"b", b"2", 0)]
     assert all_ranges(storage, window) == [(ts(3), 6, b"a", b"c"), (ts(4), 7, b"x", b"")]
     assert verify_logs(storage) == []
+
+
+def test_a_note_of_a_restore_is_read():
+    """Never rewrite this file."""
+    storage = DirectoryStorage(Path(__file__).parent / "testdata" / "half-restored")
+    (segment,) = list_segments(storage)
+    assert read_content(storage, segment).half_restored == [HalfRestored(Restore("61", "62", False, "b", "7f"), 5, 7)]
 
 
 def test_only_a_file_with_ranges_has_the_second_format(storage):

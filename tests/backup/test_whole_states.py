@@ -3,25 +3,34 @@
 # ruff: noqa: F811
 
 import json
+import re
 from unittest.mock import Mock
 
 import pytest
 from botocore.parsers import ResponseParserError
 
+import flaredb
 from flaredb.backup import create
-from flaredb.backup.choice import choose
+from flaredb.backup.choice import RestorePoint, choose
+from flaredb.backup.committing import Committer
+from flaredb.backup.log_upkeep import LogUpkeep, Pace
 from flaredb.backup.manifest import BackupDamaged, backup_ids
+from flaredb.backup.restore import CannotRestore
 from flaredb.backup.s3_storage import S3Storage
-from flaredb.backup.segments import Segment, write_segment
+from flaredb.backup.segments import Segment, list_segments, write_segment
+from flaredb.backup.shortfall import check_no_half
 from flaredb.backup.storage import DirectoryStorage, FileMissing, StorageError
-from flaredb.model.restores import Restore
+from flaredb.backup.windows import find_windows
+from flaredb.local.waiting import wait_until
+from flaredb.model.restores import HalfRestored, Restore
 from flaredb.status.pd_http import Pd
 from tests.backup.bucket import Bucket, refusal
-from tests.backup.logs import add_base, ts
+from tests.backup.logs import LOG, add_base, ts
 from tests.backup.test_expiring import db  # noqa: F401
 from tests.backup.test_moments import Log
 from tests.backup.test_restore import PREFIX, cluster, shop  # noqa: F401
 from tests.cli.rig import run
+from tests.patience import HANG_S
 
 process = pytest.mark.process
 LATEST = ("--as-of", "latest")
@@ -126,14 +135,67 @@ def test_a_restore_that_begins_or_ends_around_the_moment_is_noticed(
 
 
 @process
-def test_latest_is_not_the_half_of_a_restore_that_the_log_has_followed(shop, db, tmp_path, begin_restore, monkeypatch):
-    monkeypatch.setattr("flaredb.cli.backup.restore.is_logged", lambda *_: True)
-    db.put_many(ROWS)
-    log = Log(shop, db, tmp_path)
-    begin_restore(b"order/", b"order0")
-    assert "is unfinished" in shop.backup("restore", tmp_path, *LATEST, "--replace", code=1)
-    shop.backup("restore", tmp_path, *LATEST, "--replace", "--prefix", "account/")
-    shop.backup("restore", tmp_path, "--as-of", log.until, "--replace", *PREFIX)
+def test_no_moment_of_the_log_is_the_half_of_a_restore(tmp_path, monkeypatch):
+    place, rows = tmp_path / "backups", {**ROWS, b"order/2": b"3"}
+
+    def command(target, *words, code=0):
+        ran = run(*map(str, words), "--db", str(tmp_path / target))
+        assert ran.code == code, ran
+        return ran.out + ran.err
+
+    def logged_moment():
+        with shop.snapshot() as snapshot:
+            ts = snapshot.ts
+        assert wait_until(lambda: any(each.until > ts for each in find_windows(DirectoryStorage(place))), HANG_S)
+        return ts
+
+    async def commit(self, live, history, true=Committer._commit):
+        await true(self, live[:1], history)
+        raise StorageError("killed")
+
+    with flaredb.open(tmp_path / "shop") as shop, flaredb.open(tmp_path / "other") as other:
+        shop.put_many(rows)
+        command("shop", "ctl", "config", "set", "backup-window", "1d")
+        command("shop", "ctl", "config", "set", "backup-place", place)
+        logged_moment()  # the window may begin later
+        restore = ("backup", "restore", place, "--replace")
+        repeated = (*restore, *PREFIX, "--as-of", logged_moment())
+        with monkeypatch.context() as patch:
+            patch.setattr(Committer, "_commit", commit)
+            assert "killed" in command("shop", *repeated, code=1)
+        half = logged_moment()
+        for target in ("other", "shop"):
+            told = command(target, *restore, *LATEST, code=1)
+            assert ("[order/, order0)" in told, dict(other.scan())) == (True, {})
+        command("other", *restore, *LATEST, "--prefix", "account/")
+        command("other", *restore, *PREFIX, "--as-of", re.search(r"--as-of (\d+)", told)[1])
+        assert dict(other.scan()) == rows
+
+        command("shop", *repeated)
+        whole = logged_moment()
+        assert "was unfinished" in command("other", *restore, "--as-of", half, code=1)
+        for moment in (whole, "latest"):
+            other.delete(b"order/2")
+            command("other", *restore, "--as-of", moment)
+            assert dict(other.scan()) == rows
+
+
+def test_the_half_of_a_restore_stays_known_when_segments_are_joined(tmp_path):
+    storage, half = DirectoryStorage(tmp_path), HalfRestored(Restore("61", "62"), ts(2) + 5)
+    add_base(storage, ts(1))
+    for second in range(20):
+        known = [half._replace(until=ts(6) + 5) if second >= 6 else half]
+        write_segment(storage, Segment(LOG, ts(second), ts(second + 1), 0), [], halves=known)
+    for _ in range(3):
+        for moment in (ts(2) + 6, ts(4), ts(6) + 4):
+            choice = choose(storage, RestorePoint("timestamp", moment))
+            check_no_half(storage, choice, b"b", b"")
+            with pytest.raises(CannotRestore, match=f"--as-of {half.since}"):
+                check_no_half(storage, choice, b"", b"")
+        for moment in (ts(2) + 5, ts(6) + 5):
+            check_no_half(storage, choose(storage, RestorePoint("timestamp", moment)), b"", b"")
+        assert LogUpkeep(storage, Pace(upkeep_ms=10_000)).run(LOG, ts(20))
+    assert len(list_segments(storage)) < 5
 
 
 @process

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from flaredb.model.restores import Ancestor, Restore
+from flaredb.model.restores import UNFINISHED, Ancestor, HalfRestored, Restore
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.backups import BASE_RETRY_MS, RETRY_MS
 from flaredb.pd.cluster.messages import (
@@ -23,6 +23,7 @@ from flaredb.pd.cluster.messages import (
     TakeTimestamps,
 )
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
+from flaredb.pd.cluster.state import RESTORES_KEY
 from flaredb.pd.cluster.version_gaps import GAPS_MAX
 from flaredb.wire.pd_states import CLAIMS_MAX, HistoryReport, LogReport
 from tests.pd.helpers import Driver, cluster_of
@@ -136,6 +137,28 @@ def test_a_backup_that_a_restore_has_stopped_is_made_at_its_end():
     assert next_at(driver) != "now"
     driver.ask(NoteRestore(Restore("", ""), True))
     assert next_at(driver) == "now"
+
+
+def test_a_range_is_half_restored_until_a_restore_that_covers_it_has_ended():
+    driver, part, everything = scheduled("2026-12-24T10:00Z"), Restore("61", "62"), Restore("", "")
+    driver.ask(NoteRestore(part, False))
+    (half,) = driver.core.half_restored
+    driver.ask(TakeTimestamps(1))
+    for again in (part, everything):
+        driver.ask(NoteRestore(again, False))
+        driver = driver.restart()
+        assert driver.core.half_restored == [HalfRestored(part, half.since, UNFINISHED)]
+    driver.ask(NoteRestore(everything, True))
+    (ended,) = driver.restart().core.half_restored
+    assert half.since == ended.since < ended.until < UNFINISHED
+
+
+def test_halves_follow_what_a_leader_of_the_last_release_has_noted():
+    driver, later = scheduled("2026-12-24T10:00Z"), Restore("63", "64")
+    driver.ask(NoteRestore(Restore("61", "62"), False))
+    driver.core.backups._state.put(RESTORES_KEY, [later])
+    driver.ask(TakeTimestamps(1))
+    assert driver.restart().core.half_restored == [HalfRestored(later, 0, UNFINISHED)]
 
 
 def test_another_place_gets_a_backup_at_once() -> None:

@@ -145,7 +145,8 @@ class LogUpkeep:
             ranges += new.ranges
             until = content.segment.until
         joined = Segment(first.log, first.since, until, len(changes) + len(ranges))
-        write_segment(self._storage, joined, changes, contents[-1].offset, ranges=ranges)
+        halves = [each for content in contents for each in content.half_restored]
+        write_segment(self._storage, joined, changes, contents[-1].offset, ranges=ranges, halves=halves)
 
     def _prune(self, names: list[str], windows: list[Window], oldest_ts: int) -> None:
         """Delete what no moment from ``oldest_ts`` on needs, oldest first, unless a restore or a backup runs."""

@@ -21,6 +21,7 @@ from flaredb.backup.manifest import BackupDamaged, pack_chunk
 from flaredb.backup.outcomes import holds
 from flaredb.backup.storage import Storage
 from flaredb.model.grants import Rights
+from flaredb.model.restores import HalfRestored
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.txn.commits import DeletedRange
 
@@ -73,6 +74,9 @@ class Content(msgspec.Struct, frozen=True, omit_defaults=True):
 
     ranges: list[DeletedRange] = []
     """All range deletes of the segment."""
+
+    half_restored: list[HalfRestored] = []
+    """Its moments that are no whole state. Releases before 0.12 omit and ignore it."""
 
 
 class Batch(NamedTuple):
@@ -144,9 +148,15 @@ def write_segment(
     offset: Offset = NO_OFFSET,
     pieces: Sequence[str] = (),
     ranges: Sequence[DeletedRange] = (),
+    halves: Iterable[HalfRestored] = (),
 ) -> None:
     """From now on the segment exists. Pre: its pieces are written. Errors: StorageError."""
-    content = Content(segment, offset, [*pieces], [*changes], [*ranges])
+    inside = {
+        each[:2]: each._replace(until=min(each.until, segment.until + 1))
+        for each in sorted(halves)
+        if each.since < segment.until and segment.since < each.until
+    }
+    content = Content(segment, offset, [*pieces], [*changes], [*ranges], [*inside.values()])
     storage.put(segment.name, _pack(content, LOG_FORMAT if ranges else KEYS_FORMAT))
 
 

@@ -1,4 +1,4 @@
-"""Refuses a restore that would bring back less than its command asks for: a part of the keys, or an older state."""
+"""Refuses a restore that would bring back less than was asked for: a part of the keys or rows, or an older state."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from flaredb.backup.choice import Choice, exact_time, span_of
 from flaredb.backup.manifest import BackupDamaged, Manifest
 from flaredb.backup.plan import RestorePlan, read_plan
 from flaredb.backup.restore import CannotRestore
-from flaredb.backup.segments import Segment
-from flaredb.backup.storage import Storage
+from flaredb.backup.segments import Segment, list_segments, read_content
+from flaredb.backup.storage import FileMissing, Storage
 from flaredb.backup.windows import Window, base_of, read_changes, unbroken
 from flaredb.model.notation import readable_range
+from flaredb.model.restores import HalfRestored
 
 
 def check_range(storage: Storage, backup: Manifest, start: bytes, end: bytes) -> None:
@@ -59,6 +60,36 @@ def check_newest(
         f"the continuous backup has commits after {state}, but no base backup for them, so nothing was changed. "
         f"{way_back}"
     )
+
+
+def check_no_half(storage: Storage, choice: Choice, start: bytes, end: bytes) -> None:
+    """Errors: CannotRestore if [start, end) had only a part of another restore at the chosen moment; StorageError."""
+    ts = choice.replay.ts if choice.replay else choice.as_of
+    logs = choice.replay.window.log if choice.replay else f"{choice.manifest.cluster_id}-"
+    halves = [each for each in _halves_at(storage, logs, ts) if each.restore.overlaps(start, end)] if ts else []
+    if halves:
+        restore, since, _ = min(halves, key=lambda each: each.since)
+        before = f"--as-of {since}" if since else "an earlier --as-of"
+        raise CannotRestore(
+            f"at that moment the restore of {restore.shown_range} from {restore.source} was unfinished, so nothing was "
+            f"changed. Restore that range from the same source, or with {before} as it was before. "
+            "The other keys of that moment can be restored with --prefix, or --start and --end"
+        )
+
+
+def _halves_at(storage: Storage, logs: str, ts: int) -> list[HalfRestored]:
+    """What the segments say of a moment. ``logs``: how the ids of their logs begin."""
+    halves: list[HalfRestored] = []
+    for segment in list_segments(storage):
+        if segment.log.startswith(logs) and segment.since <= ts <= segment.until:
+            try:
+                halves += read_content(storage, segment).half_restored
+            except BackupDamaged:
+                continue  # the restore fails if it needs its changes
+            except FileMissing:
+                if segment not in list_segments(storage, segment.log):  # a longer one has taken its place
+                    return _halves_at(storage, logs, ts)
+    return [each for each in halves if each.since < ts < each.until]
 
 
 def _series_of(plan: RestorePlan, backup: Manifest) -> Iterator[list[Segment]]:

@@ -9,6 +9,9 @@ from flaredb.model.notation import readable_range
 ANCESTORS_MAX = 100
 """Earlier ones than the parent matter only once the backups between have been deleted."""
 
+UNFINISHED = 2**63 - 1
+"""Above all timestamps."""
+
 
 class Restore(NamedTuple):
     """These users' keys may have only a part of a backup."""
@@ -40,6 +43,16 @@ class Restore(NamedTuple):
     def overlaps(self, start: bytes, end: bytes) -> bool:
         """True if it concerns any of the users' keys [start, end)."""
         return (not end or self.start_key < end.hex()) and (not self.end_key or start.hex() < self.end_key)
+
+
+class HalfRestored(NamedTuple):
+    """At the timestamps between ``since`` and ``until``, both excluded, a range had only a part of a restore."""
+
+    restore: Restore
+    since: int
+    """0: not known, because a PD of 0.11 has recorded the restore."""
+
+    until: int = UNFINISHED
 
 
 class Ancestor(NamedTuple):

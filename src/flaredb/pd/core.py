@@ -24,7 +24,7 @@ from flaredb.engine.base import EngineError
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.damage import Damage
 from flaredb.model.ids import ClusterId
-from flaredb.model.restores import Restore
+from flaredb.model.restores import HalfRestored, Restore
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
@@ -208,6 +208,11 @@ class PdCore:
     def unfinished_restores(self) -> list[Restore]:
         """Those that are running, or were interrupted."""
         return self._handlers.restores.unfinished
+
+    @property
+    def half_restored(self) -> list[HalfRestored]:
+        """When ranges had only a part of a restore."""
+        return self._handlers.restores.halves
 
     @property
     def waits_for(self) -> str:

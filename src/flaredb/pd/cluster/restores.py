@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from flaredb.model.restores import Restore
+from flaredb.model.restores import UNFINISHED, HalfRestored, Restore
 from flaredb.pd.cluster.messages import NoteRestore, PdError, PdErrorKind
-from flaredb.pd.cluster.state import RESTORES_KEY, PdState
+from flaredb.pd.cluster.state import HALF_RESTORED_KEY, RESTORES_KEY, PdState
 
 UNFINISHED_MAX = 64
+ENDED_MAX = 256
+"""They are kept for a continuous backup that is behind."""
 
 
 class Restores:
@@ -18,9 +20,17 @@ class Restores:
         saved = state.read(RESTORES_KEY, list[Restore])
         self.is_restored = saved is not None
         self.unfinished = saved or []
+        halves = state.read(HALF_RESTORED_KEY, list[HalfRestored]) or []
+        # A leader of 0.11 may have noted beginnings and ends meanwhile.
+        self.halves = [each for each in halves if each.until < UNFINISHED or self._is_unfinished(each)]
+        """Of the restores of ranges, which a continuous backup follows. Any other restore ends its log."""
+        self._begin_halves(0)
 
-    def note(self, request: NoteRestore) -> list[Restore]:
-        """Returns the unfinished ones that the request covers, which are forgotten. Errors: PdError INVALID_VALUE."""
+    def note(self, request: NoteRestore, next_ts: int) -> list[Restore]:
+        """Returns the unfinished ones that the request covers, which are forgotten. Errors: PdError INVALID_VALUE.
+
+        ``next_ts``: above all timestamps so far, and not above any later one.
+        """
         new = request.restore
         covered = [each for each in self.unfinished if new and new.covers(each)]
         kept = [each for each in self.unfinished if each not in covered]
@@ -31,4 +41,20 @@ class Restores:
         if covered or not request.is_over:
             self.unfinished, self.is_restored = kept, True
             self._state.put(RESTORES_KEY, kept)
+            self._end_halves(next_ts)
+            self._begin_halves(max(0, next_ts - 1))
+            self._state.put(HALF_RESTORED_KEY, self.halves)
         return covered
+
+    def _is_unfinished(self, half: HalfRestored) -> bool:
+        return half.until == UNFINISHED and any(each.covers(half.restore) for each in self.unfinished)
+
+    def _begin_halves(self, since: int) -> None:
+        for restore in self.unfinished:
+            is_known = any(each.until == UNFINISHED and each.restore.covers(restore) for each in self.halves)
+            if (restore.start_key or restore.end_key) and not is_known:
+                self.halves.append(HalfRestored(restore, since))
+
+    def _end_halves(self, until: int) -> None:
+        ended = [each._replace(until=min(each.until, until)) for each in self.halves if not self._is_unfinished(each)]
+        self.halves = [*ended[-ENDED_MAX:], *filter(self._is_unfinished, self.halves)]

@@ -121,6 +121,11 @@ class TimestampOracle:
             self._save_times_ms = (*self._save_times_ms[-1:], min(self._now_ms - self._saving_since_ms, SAVE_MS_MAX))
             self._durable_ms, self._saving_since_ms, self.must_wait = self._bound_ms, None, False
 
+    @property
+    def next_ts(self) -> int:
+        """Above every timestamp that was issued, and not above any that will be."""
+        return (self._physical_ms << LOGICAL_BITS) + self._next_logical
+
     def raise_above(self, timestamp: int, allowed_ms: int = 0) -> None:
         """Issue only later timestamps from now on.
 

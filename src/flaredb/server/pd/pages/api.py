@@ -152,6 +152,7 @@ class PdApi:
             "writer": asdict(self._backups.writer()) if self._backups else {},
             "forked_place": schedule.forked_place,
             "restores": self.core.unfinished_restores,
+            "half_restored": self.core.half_restored,
         }
 
     def holds(self) -> list[Hold]:
