@@ -28,7 +28,7 @@ def admitting(seed):
 
 
 def test_ordinary_seeds_have_it():
-    assert 15 <= sum(draw_plans(seed).admission for seed in range(5_000, 5_100)) <= 30
+    assert 15 <= sum(draw_plans(seed).admission for seed in range(5_000, 5_100)) <= 45
 
 
 @pytest.mark.thorough

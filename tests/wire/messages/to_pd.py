@@ -167,17 +167,18 @@ def _with_process(call):
 
 _UNKNOWN_TO_TIKV = {
     **because("only a region's replicas need it", "Region.merge"),
-    **because("only PD keeps it; a store tells its process with each call", "StoreMeta.process replaced_by silence_ms"),
+    **because("only PD keeps it", "StoreMeta.replaced_by silence_ms is_unreported"),
+    **because("a store tells it with each call", "StoreMeta.process"),
 }
 
 CALLS = Routes(
     {kind: _call(send) for kind, send in _CALLS.items()},
     stays=_UNKNOWN_TO_TIKV
     | because("PD alone changes it", "StoreMeta.state node_state last_heartbeat_ns")
-    | because("PD's service finds it out", "PutStore.moved_out is_copy", "TakeTimestamps.asked_us")
+    | because("PD's service finds it out", "PutStore.moved_out is_copy", "TakeTimestamps.asked_us stamp")
     | because("it is true for every call from outside", "GetGcState.is_poll")
     | because("it follows from the call's deadline", "SplitRegions.wait_ms", "SplitAndScatterRegions.wait_ms"),
-    fit={m.PutStore: _with_process, m.ReportStore: _with_process},
+    fit=dict.fromkeys((m.Bootstrap, m.PutStore, m.ReportStore), _with_process),
 )
 
 

@@ -10,8 +10,8 @@ import socket
 from flaredb.engine.base import Engine
 from flaredb.model.errors import ConfigError
 from flaredb.pd_member.members import read_cluster_id, read_members
+from flaredb.rpc.this_process import machine_id
 from flaredb.security.tls import Tls
-from flaredb.server.machine import machine_id
 from flaredb.server.roll_call.addresses import try_address
 from flaredb.server.roll_call.plan import member_targets
 from flaredb.wire.pd_members import LocalMember
