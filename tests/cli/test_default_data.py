@@ -54,7 +54,7 @@ def test_every_command_uses_the_chosen_data(variable, options, is_database, rig,
     for line in ("import -", "cas a x z", "increment n", "expire n 1h", "persist n", "delete n"):
         kv(line)
     assert (kv("get a"), kv("count"), kv("scan --keys-only")) == ("z\n", "2\n", "key\na\nb\n")
-    assert re.findall(r'"value": "(\w+)"', kv("export -")) == ["z", "y"]
+    assert re.findall(r'"value": "(\w+)"', kv("export - --start b")) == ["y"]
     assert (dict(used.scan()), dict(other.scan())) == ({b"a": b"z", b"b": b"y"}, {b"a": b"other"})
 
 
@@ -69,6 +69,33 @@ def test_a_line_of_the_shell_can_choose_again(variable, options, first, rig, db,
     lines = ["get k --data raw", "get k --data database", "get k"]
     ran = run("shell", *options, *(word for line in lines for word in ("-e", line)))
     assert (ran.code, ran.out.split()) == (0, ["2", "1", first])
+
+
+@pytest.mark.parametrize(
+    "line", ["delete --all --yes", "delete --prefix cache/ --yes", "delete --start c --yes", "export {} --force"]
+)
+def test_a_script_of_the_last_release_on_raw_data_destroys_nothing(line, rig, db, tmp_path, monkeypatch):
+    (file := tmp_path / "nightly.jsonl").write_text("the last export")
+    line = line.format(file)
+    rig.raw.put(b"cache/1", b"raw")
+    db.put(b"cache/2", b"database")
+    for ran in (rig.kv(*line.split()), run("shell", "-e", line)):
+        assert (ran.code, "--data raw" in ran.err) == (2, True)
+    assert (b"cache/1" in rig.raw, b"cache/2" in db, file.read_text()) == (True, True, "the last export")
+    for options in (["--db", "pd:1"], ["--data", "database"]):
+        rig.done(*line.split(), *options)
+        assert run("shell", *options, "-e", line).code == 0
+    monkeypatch.setenv("FLAREDB_DATA", "database")
+    rig.done(*line.split())
+
+
+def test_only_a_delete_of_everything_needs_a_name_without_raw_data_in_its_range(rig, db):
+    db.put_many({b"order/1": b"", b"tenant/1": b""})
+    ran = rig.kv("delete", "--all", "--yes")
+    assert (ran.code, "--db" in ran.err, "raw" in ran.err) == (2, True, False)
+    rig.raw.put(b"cache/1", b"")
+    rig.done("delete", "--prefix", "tenant/", "--yes")
+    assert list(db) == [b"order/1"]
 
 
 def test_the_option_may_stand_before_the_command(rig, db):

@@ -30,7 +30,7 @@ def stored(rig):
 
 def export_and_delete(rig, folder, form):
     """Returns the arguments that import each kind."""
-    both = [str(folder / f"raw.{form}"), *RAW], [str(folder / f"database.{form}")]
+    both = [str(folder / f"raw.{form}"), *RAW], [str(folder / f"database.{form}"), "--data", "database"]
     for file, *options in both:
         rig.done("export", file, *options)
         rig.done("delete", "--all", "--yes", *options)
@@ -102,7 +102,9 @@ def test_an_export_that_is_cut_off_in_a_value_stores_no_part_of_it(form, options
     assert (ran.code, "may be cut off" in ran.err, rig.done("get", "z", *options)) == (1, True, "125000\n")
 
 
-@pytest.mark.parametrize("line", ["count", "export - --objects --prefix s", "get s", "scan --prefix s", "delete s"])
+@pytest.mark.parametrize(
+    "line", ["count", "export - --objects --prefix s --db pd:1", "get s", "scan --prefix s", "delete s"]
+)
 def test_commands_on_the_database_say_nothing_of_raw_data(line, rig):
     ran = rig.kv(*line.split())
     assert ("raw" in ran.out + ran.err, stored(rig)) == (False, (PLAIN, TXN))
@@ -119,7 +121,7 @@ def test_a_transactional_export_is_of_one_moment(rig, monkeypatch):
         write(self, key, *more)
 
     monkeypatch.setattr(PairWriter, "write", write_and_change)
-    assert rig.kv("export", "-", "--format", "csv").out.endswith("n2999,before,txn,\n")
+    assert rig.kv("export", "-", "--format", "csv", "--db", "pd:1").out.endswith("n2999,before,txn,\n")
     assert stored(rig)[1][b"n2999"] == b"after"
 
 
@@ -127,7 +129,7 @@ def test_any_file_can_become_transactional(rig):
     rig.stdin(b'{"key": "d", "value": "1", "kind": "plain"}')
     rig.done("import", "-", "--data", "database")
     assert stored(rig) == (PLAIN, TXN | {b"d": b"1"})
-    rig.done("delete", "--start", "b", "--in-batches", "--yes")
+    rig.done("delete", "--start", "b", "--in-batches", "--yes", "--data", "database")
     assert stored(rig) == (PLAIN, {b"a": b"txn"})
 
 
@@ -162,7 +164,7 @@ def test_contradictions_are_refused(cells, options, cause, rig, monkeypatch):
     assert (ran.code, cause in ran.err, stored(rig)) == (1, True, (PLAIN, TXN))
 
 
-@pytest.mark.parametrize("line", ["put a 1", "cas a txn 1", "delete a", "delete --all --yes"])
+@pytest.mark.parametrize("line", ["put a 1", "cas a txn 1", "delete a", "delete --all --yes --data database"])
 def test_ok_comes_after_the_commit(line, rig, monkeypatch):
     def fail(*_arguments):
         raise UndeterminedError("no answer")

@@ -38,7 +38,7 @@ def test_keys_that_belong_to_no_table_are_written(rig, db):
     declare(db).put(issue(1))
     rig.done("put", "b''+('table', 'kitchen', 'row', 1)", "own")
     rig.done("delete", "--prefix", "other/", "--yes")
-    rig.done("delete", "--all", "--yes")
+    rig.done("delete", "--all", "--yes", "--data", "database")
 
 
 @pytest.mark.parametrize("end", [[], ["-e", "exit"], ["--keep-going"]])

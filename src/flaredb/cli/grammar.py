@@ -78,6 +78,11 @@ class Session:
             return self.data == DATABASE
         return self.is_database or self.default_data != RAW
 
+    @property
+    def names_data(self) -> bool:
+        """Whether something chooses between the database and raw data. Otherwise 0.11 used raw data."""
+        return bool(self.is_database or self.data or self.default_data)
+
     def stored_key(self, key: bytes) -> bytes:
         """A key as the bounds of regions have it: those of the database are encoded. An open end stays empty."""
         from flaredb.model.keys import encode_memcomparable

@@ -19,6 +19,7 @@ from flaredb.cli.completion import files as complete_files
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
 from flaredb.cli.kv.csv_layout import PLAIN, TXN
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
+from flaredb.cli.kv.mistakes import check_data_is_clear
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
 from flaredb.security.files import replacing
@@ -60,6 +61,7 @@ async def export(
     The database is exported from one snapshot. Raw data is read page by page, so it may change during the export.
     """
     chosen = "jsonl" if name == "-" and form is None else format_of(name, form)
+    await check_data_is_clear(call, bounds)
     count = times_lost = 0
     guard = Guard(keep_formulas)
     with Progress("exported", "pair") as progress, open_target(name, force) as target:

@@ -39,6 +39,14 @@ async def check_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, bo
         )
 
 
+async def check_data_is_clear(call: Call, bounds: Bounds) -> None:
+    """Errors: UsageError if the range has raw data, and nothing says that the database is meant."""
+    if call.session.names_data or call.is_in_transaction:
+        return
+    if [key async for key in call.client.scan(**bounds, keys_only=True, limit=1, timeout=call.timeout_s)]:
+        raise click.UsageError("the range has raw data, so name what is meant: add --data database or --data raw")
+
+
 def check_no_directory(call: Call, keys: Sequence[bytes]) -> None:
     """Errors: UsageError if a key is the path of a database, and the command names none."""
     if call.session.is_database:

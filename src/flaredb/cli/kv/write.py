@@ -9,7 +9,7 @@ import click
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
-from flaredb.cli.kv.mistakes import check_write, tables_option
+from flaredb.cli.kv.mistakes import check_data_is_clear, check_write, tables_option
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
 from flaredb.model.errors import FlareDBError
@@ -124,7 +124,11 @@ async def delete(
     if keys:
         await call.db.delete_many(keys, **call.options)
     else:
-        if not yes:
+        if yes:
+            await check_data_is_clear(call, bounds)
+            if everything and not (call.session.names_data or call.is_in_transaction):
+                raise click.UsageError("this deletes the whole database: name it with --db, or add --data database")
+        else:
             click.confirm(f"Delete {what} ({await _counted(call, bounds)})?", abort=True, err=True)
         await _delete_range(call, bounds, everything, in_batches)
     call.session.show([{**json_key(key), "deleted": True} for key in keys] or {"deleted": what}, "OK")
