@@ -13,7 +13,7 @@ from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.txn import reads
-from flaredb.txn.commands import CollectGarbage, Commit, KvScan, Mutation, Op, Prewrite
+from flaredb.txn.commands import MAX_TS, CollectGarbage, Commit, KvScan, Mutation, Op, Prewrite
 from flaredb.txn.decide import decide
 from flaredb.txn.rows import DELETE
 from tests.marks import nightly_after
@@ -61,7 +61,9 @@ class Table:
     def scan(self, command, between=lambda: None):
         """Reads the first chunk in the engine, and the others in a snapshot."""
         engine_view = EngineView(self.engine, DELETED_MAX)
-        view = SkippingView(self.engine, engine_view, self.sparse, command.version, lambda: None)
+        view = SkippingView(
+            self.engine, engine_view, self.sparse, reads.judged_at(command), lambda: None, command.version
+        )
         slices = reads.read_slices(command, view)
         try:
             while True:
@@ -118,6 +120,8 @@ def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, se
         low, high = sorted(b"%03d" % rng.randrange(130) for _ in range(2))
         ts = max(safe_point, table.ts - rng.choice((0, 0, 3, 40)) * MS)
         command = KvScan(low, rng.choice((high, b"")), rng.choice((1, 5, 200)), ts, rng.random() < 0.5)
+        if rng.random() < 0.4:
+            command.version, command.present_ts = MAX_TS, ts
         expected = reads.read(command, table.engine)
         assert table.scan(command, lambda: rng.random() < 0.1 and change()) == expected
         remembered += bool(table.sparse.latest.ranges and table.sparse.locks.ranges)
@@ -162,6 +166,28 @@ def test_takes_from_worn_queues_pass_over_little(table, monkeypatch, reverse, fa
             table.write(Op.DELETE, job)
             assert (take(queue), take(queue, lag=1)) == ([], job)
     assert sum(passed) <= 600, "one old version for each lagging reader"
+
+
+@pytest.mark.parametrize("count", [50, 200])
+def test_a_scan_without_a_timestamp_passes_over_no_recent_delete(monkeypatch, count):
+    """It judges expiry by an older time, but sees all deletes."""
+    monkeypatch.setattr(sparse_ranges, "GONE_MAX", 100)
+    rig = Rig()
+    *done, last = (b"%03d" % n for n in range(count))
+    rig.put(last)
+    ts = rig.take_ts()
+    rig.do(write(Prewrite([Mutation(Op.DELETE, key) for key in done], done[0], ts, 9)))
+    rig.do(commit(ts, rig.take_ts(), *done))
+    assert rig.do(TxnRead(KvScan(b"", b"", 1, rig.take_ts()))).pairs == [(last, b"v")]
+    scan, passed = SkippingView.scan, []
+
+    def counted(self, *arguments, **named):
+        passed.extend(rows := list(scan(self, *arguments, **named)))
+        return iter(rows)
+
+    monkeypatch.setattr(SkippingView, "scan", counted)
+    assert rig.do(TxnRead(KvScan(b"", b"", 1, MAX_TS))).pairs == [(last, b"v")]
+    assert 0 < len(passed) < 5
 
 
 def test_a_store_keeps_its_ranges_up_to_date():

@@ -44,17 +44,27 @@ class SkippingView(RangesView):
         "_ts",
         "_values",
         "_values_due",
+        "_version",
     )
 
     def __init__(
-        self, engine: Engine, engine_view: EngineView, sparse: SparseRanges, ts: int, spans: Callable[[], Spans | None]
+        self,
+        engine: Engine,
+        engine_view: EngineView,
+        sparse: SparseRanges,
+        ts: int,
+        spans: Callable[[], Spans | None],
+        version: int = 0,
     ) -> None:
-        """``spans`` tells those of the region at present. A row that a tombstone hides counts as deleted."""
+        """``spans`` tells those of the region at present. A row that a tombstone hides counts as deleted.
+
+        ``version`` is MAX_TS for a read that sees all deletes, and goes by ``ts`` only for expiry.
+        """
         self._spans = spans
         self._engine = engine
         self._engine_view = engine_view
         self._sparse = sparse
-        self._ts = ts
+        self._ts, self._version = ts, max(ts, version)
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
         self._is_kept = False
         self._open: tuple[tuple[bytes, bytes, bool], Iterator[tuple[bytes, bytes]]] | None = None
@@ -109,7 +119,7 @@ class SkippingView(RangesView):
         rows: Rows = []
         for low, high, known in family.pieces(start, end or _ABOVE_EVERY_KEY, reverse):
             left = limit - len(rows)
-            if known is not None and known.floor_ts <= self._ts:
+            if known is not None and known.floor_ts <= self._ts_in(known):
                 rows += self._look_up(cf, known, low, high, reverse, left)
             elif known is None and not self._is_kept:
                 rows += self._explore(cf, family, low, high, reverse, left)
@@ -136,8 +146,12 @@ class SkippingView(RangesView):
             return None
         return None if limit >= GONE_MIN and any(self._is_sparse(rows, rows) for rows in found) else found
 
+    def _ts_in(self, known: SparseRange) -> int:
+        """The read finds nothing at the keys of the range that had gone by this timestamp."""
+        return self._version if known.expired_ts <= self._ts else self._ts
+
     def _look_up(self, cf: str, known: SparseRange, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
-        keys = known.keys(low, high, self._ts)
+        keys = known.keys(low, high, self._ts_in(known))
         if reverse:
             keys.reverse()
         rows: Rows = []
@@ -154,8 +168,9 @@ class SkippingView(RangesView):
                 known.remove(key, 0)  # it was in a range that was deleted
             for key, row in [each for each in self._shown(found) if each[1][0] != PUT] if cf == _LATEST else ():
                 since_ts = gone_since(row, self._ts)  # it has expired, or a tombstone hides it
-                if since_ts is not None and since_ts <= self._ts:
+                if since_ts is not None and since_ts <= self._version:
                     known.remove(key, since_ts)
+                    known.note_expiry(row, since_ts)
         return rows
 
     def _explore(self, cf: str, family: SparseFamily, low: bytes, high: bytes, reverse: bool, limit: int) -> Rows:
@@ -178,7 +193,7 @@ class SkippingView(RangesView):
 
     def _shown(self, rows: Rows) -> Rows:
         spans = self._spans()
-        return rows if spans is None else deleted_at(spans, rows, self._ts)
+        return rows if spans is None else deleted_at(spans, rows, self._version)
 
     def _explore_again(self, start: bytes, end: bytes, reverse: bool, limit: int) -> None:
         """Remember a piece that is sparse in the snapshot, as it is now."""

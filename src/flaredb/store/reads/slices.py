@@ -170,8 +170,9 @@ class ReadJob:
         bounds = (self.region.start_key, self.region.end_key)
         view = scanned = None
         if isinstance(asked, KvScan | RangeQuery | ScanLock):
-            ts = 0 if isinstance(asked, ScanLock) else judged_at(asked)
-            view = SkippingView(self._engine, self.engine_view, self._empty_ranges.sparse, ts, lambda: self.peer.spans)
+            ts, version = (0, 0) if isinstance(asked, ScanLock) else (judged_at(asked), asked.version)
+            sparse = self._empty_ranges.sparse
+            view = SkippingView(self._engine, self.engine_view, sparse, ts, lambda: self.peer.spans, version)
             scanned = asked.checks.scanned() if isinstance(asked, CheckReads) else (asked.start_key, asked.end_key)
         sample = None
         if isinstance(asked, EstimateSize):

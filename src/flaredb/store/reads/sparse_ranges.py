@@ -14,7 +14,7 @@ from operator import itemgetter
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import TXN_LATEST, TXN_LOCK
-from flaredb.txn.rows import gone_since
+from flaredb.txn.rows import expiry_of, gone_since
 
 LIVE_MAX = 512
 """Keys with a value or lock in one range. If there are more, only its two ends are kept; or its two halves, if
@@ -52,6 +52,8 @@ class SparseRange:
     """Number of the last scan that has read it; 0: none since it was cut from a larger one."""
     hidden: int = 0
     """About so many of its rows are under range tombstones."""
+    expired_ts: int = 0
+    """The latest time at which a key that is not in ``live`` has expired. What has gone since then was deleted."""
 
     @classmethod
     def of(cls, start: bytes, end: bytes, rows: Iterable[tuple[bytes, bytes]], ts: int) -> SparseRange:
@@ -63,8 +65,14 @@ class SparseRange:
                 new.live.append(key)
             else:
                 new.gone.append((since_ts, key))
+                new.note_expiry(row, since_ts)
         new.gone.sort()
         return new
+
+    def note_expiry(self, row: bytes, since_ts: int) -> None:
+        """Call it for each row that counts as gone by a reader's time."""
+        if expiry_of(row):
+            self.expired_ts = max(self.expired_ts, since_ts)
 
     def keys(self, start: bytes, end: bytes, ts: int) -> list[bytes]:
         """The keys of [start, end) at which a read at ``ts`` may find something, in order."""
@@ -98,7 +106,8 @@ class SparseRange:
     def part(self, start: bytes, end: bytes) -> SparseRange:
         """A copy of what is known of [start, end)."""
         live = self.live[bisect_left(self.live, start) : bisect_left(self.live, end)]
-        return SparseRange(start, end, self.floor_ts, live, [each for each in self.gone if start <= each[1] < end])
+        gone = [each for each in self.gone if start <= each[1] < end]
+        return SparseRange(start, end, self.floor_ts, live, gone, expired_ts=self.expired_ts)
 
 
 class SparseFamily:
@@ -205,6 +214,7 @@ def _join(lower: SparseRange, upper: SparseRange) -> bool:
     lower.end, lower.floor_ts = upper.end, max(lower.floor_ts, upper.floor_ts)
     lower.live += upper.live
     lower.hidden += upper.hidden
+    lower.expired_ts = max(lower.expired_ts, upper.expired_ts)
     if upper.gone:
         is_in_order = not lower.gone or lower.gone[-1] <= upper.gone[0]
         lower.gone += upper.gone
