@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import struct
+from pathlib import Path
 
 import pytest
 
@@ -29,6 +30,18 @@ def test_a_failure_leaves_the_former_file(tmp_path):
     with pytest.raises(ZeroDivisionError), replacing(path) as file:
         file.write(str(1 / 0))
     assert [each.read_text() for each in tmp_path.iterdir()] == ["old"]
+
+
+def test_only_a_regular_file_is_replaced(tmp_path):
+    """Otherwise root could replace /dev/null, and the reader of a pipe would wait for ever."""
+    os.mkfifo(pipe := tmp_path / "pipe")
+    (link := tmp_path / "link").symlink_to(pipe)
+    with (tmp_path / "redirected").open("w") as output:
+        for path in (pipe, link, tmp_path, Path(f"/dev/fd/{output.fileno()}")):
+            with pytest.raises(OSError, match="regular file"), replacing(path):
+                pass
+    assert pipe.is_fifo()
+    assert link.is_symlink()
 
 
 def test_another_group_gets_no_rights(tmp_path, monkeypatch):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 from collections.abc import Iterator
@@ -12,6 +13,9 @@ from typing import TextIO
 ACL = "system.posix_acl_access"
 """The attribute in which Linux keeps a file's access list."""
 
+_DEVICES = Path("/dev"), Path("/dev/fd")
+"""Their entries are links to regular files if those are open, as /dev/stdout is after a redirection."""
+
 
 @contextmanager
 def replacing(path: Path, mode: int = 0o666, mode_max: int = 0o777) -> Iterator[TextIO]:
@@ -20,7 +24,9 @@ def replacing(path: Path, mode: int = 0o666, mode_max: int = 0o777) -> Iterator[
     From the start it has the owner, the group and the rights of the file that it replaces, within ``mode_max``. A new
     one has ``mode``, less the umask. Errors: OSError.
     """
-    former = path.stat() if path.is_file() else None
+    former = path.stat() if path.exists() else None
+    if former and (not stat.S_ISREG(former.st_mode) or path.absolute().parent in _DEVICES):
+        raise OSError(errno.EINVAL, "Not a regular file", str(path))
     unfinished = path.with_name(f"{path.name}.{os.getpid()}.part")
     unfinished.unlink(missing_ok=True)
     handle = os.open(

@@ -140,7 +140,7 @@ def open_target(name: str, force: bool) -> Iterator[TextIO]:
         yield sys.stdout
         sys.stdout.flush()
         return
-    if Path(name).exists() and not force:
+    if Path(name).is_file() and not force:
         raise click.UsageError(f"{name} exists: add --force to replace it")
     with replacing(Path(name)) as file:
         yield file
