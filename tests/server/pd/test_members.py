@@ -25,7 +25,7 @@ from flaredb.pd_member.start import REGION_ID
 from flaredb.rpc import channels
 from flaredb.rpc.pd import PdClient, PdClientTimes
 from flaredb.rpc.timestamps import Timestamps
-from flaredb.server.pd import backup_worker
+from flaredb.server.pd import backup_worker, service
 from flaredb.server.pd.node import PdNode
 from flaredb.status.pd_http import Pd
 from flaredb.wire.services import ETCD_CLUSTER_METHODS, PD_METHODS
@@ -206,6 +206,21 @@ async def test_members_move_one_by_one_and_all_at_once(members: Members, tmp_pat
             members.nodes[name] = members.make(name, (tmp_path / f"{name}.moved").rename(tmp_path / name))
         await asyncio.gather(*(members.nodes[name].start() for name in names))
         await until(is_known_to_all)
+
+
+async def test_the_first_client_of_a_moved_group_learns_of_a_member_in_each_quorum(
+    members: Members, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A client that asks only the members that it was told would otherwise be lost with this leader."""
+    monkeypatch.setattr(service, "leader_wait_seconds", lambda _wait_ms: HANG_S)
+    names = [*members.nodes]
+    await until(lambda: all(at.client_urls for node in members.nodes.values() for at in node.loop.member.members()))
+    await asyncio.gather(*(members.lose(members.nodes[name]) for name in names))
+    for name in names[:2]:
+        members.nodes[name] = members.make(name, (tmp_path / name).rename(tmp_path / f"{name}.moved"))
+    await asyncio.gather(*(node.start() for node in members.nodes.values()))
+    named = await ask(await members.await_leader(), "GetMembers")
+    assert {each.name for each in named.members if not each.client_urls[0].endswith(":0")} >= {*names[:2]}
 
 
 def generation_of(seen_by: PdNode, node: PdNode) -> int:

@@ -6,7 +6,7 @@ import asyncio
 import os
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -31,7 +31,7 @@ from flaredb.server.pd.foreign_cluster import ForeignCluster
 from flaredb.server.pd.gc_service import GcCalls
 from flaredb.server.pd.kind_urls import as_seen_by, kind_of
 from flaredb.server.pd.lookup_service import LookupCalls
-from flaredb.server.pd.loop import PdLoop
+from flaredb.server.pd.loop import POLL_SECONDS, PdLoop
 from flaredb.server.pd.method_rights import with_right
 from flaredb.server.pd.order_streams import OrderStream, OrderStreams
 from flaredb.server.pd.own_timestamps import OwnTimestamps
@@ -163,11 +163,17 @@ class PdService:
     # ------------------------------------------------ members
 
     async def _get_members(self, _: Any, stream: Stream) -> Any:
-        """Always names a leader: some clients fail for good if none is named."""
-        leader = await self._loop.wait_for_leader(leader_wait_seconds(wait_ms_of(stream.remaining_s)))
+        """Always names a leader: some clients fail for good if none is named.
+
+        After a move it waits for the members' reports, because a client may never ask others than those named here.
+        """
+        until_s = time.monotonic() + (seconds := leader_wait_seconds(wait_ms_of(stream.remaining_s)))
+        leader = await self._loop.wait_for_leader(seconds)
         if leader is None:
             raise CallFailed(Status.UNAVAILABLE, "no leader")
-        known = self._loop.member.members()
+        while _are_most_hidden(known := self._loop.member.members()) and time.monotonic() < until_s:
+            await asyncio.sleep(POLL_SECONDS)
+            leader = self._loop.leader() or leader
         self._loop.newcomers.note(known)
         records = [as_seen_by(stream, record) for record in known]
         members = [member_to_pb(record) for record in records if record.client_urls]
@@ -376,6 +382,11 @@ class PdService:
 def leader_wait_seconds(wait_ms: int) -> float:
     """How long to wait for a leader, given how long the response may be delayed."""
     return LEADER_WAIT_SECONDS if wait_ms >= WAIT_MS_MAX else min(wait_ms / 1000, HURRIED_WAIT_SECONDS)
+
+
+def _are_most_hidden(members: Sequence[MemberRecord]) -> bool:
+    """True if the members whose ports are not told could be a quorum."""
+    return 2 * sum(each.is_unreported and bool(each.client_urls) for each in members) > len(members)
 
 
 def member_to_pb(record: MemberRecord) -> pdpb_pb2.Member:
