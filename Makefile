@@ -12,9 +12,9 @@ CLIENTS =
 .SHELLFLAGS := -eu -o pipefail -c
 SHELL := /bin/bash
 
-RUNS_SERVERS := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null
+RUNS_SERVERS := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null
 # The first of these that runs: a command may be there and belong to a Python that is not. The script gets one with uv.
-PYTHON ?= $(or $(shell for python in python3.11 python3.12 python3.13 python3.14 python3; do \
+PYTHON ?= $(or $(shell for python in python3.14 python3; do \
 	$$python $(RUNS_SERVERS) && echo $$python && break; done),scripts/older-python.sh)
 # A .venv whose Python cannot run servers is the user's own, and stays as it is.
 ifndef VENV
@@ -36,7 +36,6 @@ help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
 # requirements/ has the versions and hashes of everything; the project itself is installed from here, and can be edited.
-# pip is updated first, because the one that comes with Python 3.11 takes much longer to read a package index.
 $(RUN): pyproject.toml requirements/pip.txt requirements/run.txt
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing FlareDB into $(VENV) ..."
@@ -95,7 +94,7 @@ define try_versions
 endef
 lowest: override VENV := build/lowest
 lowest: WANTED := --require-hashes -r requirements/lowest.txt
-lowest: ## some tests with the lowest versions that pyproject.toml allows (on Python 3.11)
+lowest: ## some tests with the lowest versions that pyproject.toml allows
 	$(try_versions)
 newest: override VENV := build/newest
 newest: WANTED := --upgrade setuptools '.[demo,test]'

@@ -15,7 +15,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 LISTS = ROOT / "requirements"
-OLDEST_PYTHON = "3.11"
+OLDEST_PYTHON = "3.14"
 
 
 def compiled(extras: Sequence[str], constraints: Mapping[str, str], *options: str) -> dict[str, str]:
