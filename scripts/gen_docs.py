@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import fields
 from pathlib import Path
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -24,7 +24,6 @@ from flaredb.recipes.errors import LeaseLostError
 from flaredb.server.settings import profiles, settings
 from flaredb.wire.errors import MEMBERS
 
-E = TypeVar("E")
 DOCS = Path(__file__).resolve().parents[1] / "docs" / "reference"
 _PLAIN_TYPE = re.compile(r"^(true or false$|a (string|list of strings|duration|size|(whole )?number)( of| that is)?)")
 _OBVIOUS_LIMIT = re.compile(r"not empty|at least 1(ms|B)?|at most (1000000000|2147483647|10000d|4096PiB)")
@@ -156,7 +155,7 @@ def client_rows() -> Iterator[Sequence[str]]:
         yield f"`{field.name}`", f"`{field.default!r}`", notes[field.name]
 
 
-def public_classes(module: ModuleType, root: type[E]) -> list[type[E]]:
+def public_classes[E](module: ModuleType, root: type[E]) -> list[type[E]]:
     """The classes that a module defines below ``root``, in the order of the file."""
     found = [kind for kind in vars(module).values() if isinstance(kind, type) and issubclass(kind, root)]
     return [kind for kind in found if kind.__module__ == module.__name__ and kind is not root]

@@ -20,7 +20,7 @@ def seed_of_commit() -> int:
     command = ["git", "-C", str(Path(__file__).parent), "rev-parse", "HEAD"]
     try:
         return int(subprocess.run(command, capture_output=True, check=True).stdout[:7], 16) * 1_000
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         sys.exit("Git knows no commit here from which to take the first seed: give --seed, or SEED to make")
 
 

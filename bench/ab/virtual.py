@@ -25,7 +25,7 @@ import flaredb
 import flaredb.client.runtime.clock
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Immediate, Plan, T
+from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.runtime.plan_driver import PlanRun
 from flaredb.client.txn.cores import txn_core
 from flaredb.engine.memory import MemoryEngine
@@ -94,10 +94,10 @@ class VirtualClient(flaredb.Client):
         self._core = Core(self.options, self._core.now_ms, cluster.world.rng(name))
         self.driver = _Driver(cluster, name, txn_core(self._core))
 
-    def _run(self, plan: Plan[T], _timeout: Timeout = None) -> Any:
+    def _run[T](self, plan: Plan[T], _timeout: Timeout = None) -> Any:
         return plan.run() if type(plan) is Immediate else self._begin(plan).result()
 
-    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> _Pending:
+    def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> _Pending:
         self.driver.start(plan, pending := _Pending(self._world))
         return pending
 

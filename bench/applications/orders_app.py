@@ -10,13 +10,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, fields, replace
 from itertools import product
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import flaredb
 from flaredb.model.keys import encode_memcomparable
 from flaredb.tuples import pack
 
-T = TypeVar("T")
 DISTRICTS = 10
 NAMESAKES = 3
 """So many customers of a district have the same name."""
@@ -234,7 +233,7 @@ class Shop:
 
     scale: Scale
 
-    def run(self, work: Callable[[Tables], T]) -> T:
+    def run[T](self, work: Callable[[Tables], T]) -> T:
         """Run a serializable transaction, and repeat it after conflicts."""
         raise NotImplementedError
 
@@ -284,7 +283,7 @@ class FlareShop(Shop):
             for home in range(scale.warehouses):
                 self.tables[name, home] = _declare(db.view(tenant_prefix(home)), name) if is_own else shared
 
-    def run(self, work: Callable[[Tables], T]) -> T:
+    def run[T](self, work: Callable[[Tables], T]) -> T:
         return self._db.run_transaction(lambda txn: work(self.within(txn)), **self._options)
 
     def within(self, reader: Any) -> Tables:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from bench.applications.orders_app import SCHEMAS, Scale, Shop, T, Tables
+from bench.applications.orders_app import SCHEMAS, Scale, Shop, Tables
 
 RETRY_SECONDS_MAX = 30
 """As in FlareDB's ``run_transaction``."""
@@ -36,7 +36,7 @@ class PostgresShop(Shop):
                 self._db.execute(f"CREATE INDEX ON {name} ({', '.join(index)})")
         super().load()
 
-    def run(self, work: Callable[[Tables], T]) -> T:
+    def run[T](self, work: Callable[[Tables], T]) -> T:
         end_s = time.monotonic() + RETRY_SECONDS_MAX
         while time.monotonic() < end_s:
             try:

@@ -6,19 +6,18 @@ import re
 import statistics
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
-
-Side = TypeVar("Side")
-Result = TypeVar("Result")
+from typing import Any
 
 
-def turn_order(sides: Iterable[Side], number: int) -> list[Side]:
+def turn_order[Side](sides: Iterable[Side], number: int) -> list[Side]:
     """The sides in the order of that round. Each goes first in turn, so that a drift of the machine cancels out."""
     order = list(sides)
     return [order[(number + at) % len(order)] for at in range(len(order))]
 
 
-def in_turns(sides: Iterable[Side], rounds: int, measure: Callable[[Side], Result]) -> dict[Side, list[Result]]:
+def in_turns[Side, Result](
+    sides: Iterable[Side], rounds: int, measure: Callable[[Side], Result]
+) -> dict[Side, list[Result]]:
     """Measure every side once in each round."""
     runs: dict[Side, list[Result]] = {side: [] for side in sides}
     for number in range(rounds):

@@ -95,7 +95,7 @@ class Program:
                         await work(None)
                 else:
                     await work(LIMIT_S)
-            except (ClientError, TimeoutError):
+            except ClientError, TimeoutError:
                 return
             if end_s - phase.seconds / 2 < now() <= min(end_s, began_s + LIMIT_S):
                 durations.append(now() - began_s)

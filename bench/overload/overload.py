@@ -60,7 +60,9 @@ def virtual(work: str, clients: int, share: float) -> Iterator[Run]:
         programs = [cluster.finish([core.spawn(connect())])[0] for core in cores]
         for store in cluster.stores:
             store.share = 1 if work in ("hot_row", "add") else share
-        yield lambda phases: cluster.finish(map(Core.spawn, cores, map(Program.run, programs, phases)))
+        yield lambda phases: cluster.finish(
+            map(Core.spawn, cores, map(Program.run, programs, phases, strict=False), strict=False)
+        )
         cluster.finish(core.spawn(db.close()) for core, db in zip(cores, opened, strict=True))
     finally:
         cluster.world.close()

@@ -103,7 +103,7 @@ class Load:
         began_us = world.now_us + WINDOW_MS * SECOND // 1_000  # a store that has just started reports a load sooner
         world.run_until(began_us)
         arrivals = (self._arrive(db, per_s / PROGRAMS, seconds) for db in self._dbs)
-        tasks = list(map(Core.spawn, self._cores, arrivals))
+        tasks = list(map(Core.spawn, self._cores, arrivals, strict=False))
         for at, second in enumerate(range(PERIOD_S, seconds + 1, PERIOD_S)):
             world.run_until(began_us + second * SECOND)
             layout = self._layout()

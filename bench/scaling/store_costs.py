@@ -131,7 +131,9 @@ def fit(rows: Sequence[Costs], counts: Sequence[str], figure: str) -> str:
     costs, errors = [0.0] * len(columns), [1.0] * len(rows)
     for _ in range(FIT_ROUNDS):  # coordinate descent, which keeps each cost from falling below 0
         for at, column in enumerate(columns):
-            change = max(sum(map(mul, column, errors)) / sum(map(mul, column, column)), -costs[at])
+            change = max(
+                sum(map(mul, column, errors, strict=False)) / sum(map(mul, column, column, strict=False)), -costs[at]
+            )
             costs[at] += change
             errors = [error - change * term for error, term in zip(errors, column, strict=True)]
     text = " + ".join(f"{cost:.0f} * {name}" for cost, name in zip(costs, ("calls", *counts), strict=True))

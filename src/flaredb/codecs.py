@@ -8,21 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Generic, Literal, TypeVar, cast, overload
+from typing import Any, Literal, cast, overload
 
 import msgspec
 
 from flaredb.tuples import Key, pack, unpack
 from flaredb.values.formats import checker, decoder, encode_json, encode_msgpack_value
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 Name = Literal["utf-8", "json", "msgpack"]
 
 
 @dataclass(frozen=True, slots=True)
-class Codec(Generic[K, V]):
+class Codec[K, V]:
     """Functions that encode and decode keys and values.
 
     Equal values must give equal bytes, or compare_and_swap finds them different.
@@ -48,7 +45,7 @@ def text() -> Codec[str, str]:
     return Codec(_encode_text, bytes.decode, _encode_text, bytes.decode)
 
 
-def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
+def json[V](kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Keys are str; values are ``kind``, as JSON: a dataclass, a Pydantic model, list[int] ...; by default any JSON.
 
     A value that does not fit ``kind`` is an error when it is written or read, and so is writing one that would lose
@@ -59,7 +56,7 @@ def json(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     return _typed(kind, partial(encode_json, decode), decode)
 
 
-def msgpack(kind: type[V] = cast(Any, object)) -> Codec[str, V]:
+def msgpack[V](kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Like json, but as MessagePack: smaller, and it holds bytes, datetimes and integer keys without a ``kind``.
 
     An aware datetime reads back in UTC, so writing one with another offset gives a ConversionWarning.
@@ -74,7 +71,7 @@ def tuple_keys(values: Literal["utf-8"]) -> Codec[Key, str]: ...
 @overload
 def tuple_keys(values: Literal["json", "msgpack"]) -> Codec[Key, Any]: ...
 @overload
-def tuple_keys(values: Codec[Any, V]) -> Codec[Key, V]: ...
+def tuple_keys[V](values: Codec[Any, V]) -> Codec[Key, V]: ...
 def tuple_keys(values: Name | Codec[Any, Any] | None = None) -> Codec[Key, Any]:
     """Keys are tuples, which sort part by part (flaredb.tuples); values are those of another codec, by default bytes.
 

@@ -80,7 +80,7 @@ def parse_tuple(text: str) -> bytes:
         with warnings.catch_warnings():
             warnings.simplefilter("error")  # refuse invalid escapes, for which Python only warns
             return pack(_parse(ast.parse(text, mode="eval").body))  # type: ignore[arg-type]
-    except (SyntaxError, RecursionError, MemoryError):
+    except SyntaxError, RecursionError, MemoryError:
         raise ValueError("a tuple such as ('web', 10) is needed after the +") from None
     except TypeError as error:
         raise ValueError(str(error)) from None

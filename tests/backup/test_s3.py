@@ -69,7 +69,7 @@ def _make_bucket() -> bool:
         boto3.client("s3").create_bucket(Bucket="bucket")
         for _ in range(3):  # the first may succeed although the server is still creating its volumes
             boto3.client("s3").put_object(Bucket="bucket", Key="probe", Body=b"x")
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True
 

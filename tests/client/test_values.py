@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
 from enum import Enum
 from ipaddress import IPv4Address
-from typing import Annotated, Any, Generic, Literal, TypedDict, TypeVar
+from typing import Annotated, Any, Literal, TypedDict
 from uuid import UUID, uuid4
 
 import msgspec
@@ -23,7 +23,6 @@ from tests.patience import HANG_S
 pydantic = pytest.importorskip("pydantic")
 
 NOON = datetime.datetime(2026, 1, 5, 12, tzinfo=datetime.UTC)
-T = TypeVar("T")
 
 
 class State(Enum):
@@ -42,7 +41,7 @@ class Fee(pydantic.BaseModel):
     kind: Literal["fee"]
 
 
-class Box(pydantic.BaseModel, Generic[T]):
+class Box[T](pydantic.BaseModel):
     item: T
 
 

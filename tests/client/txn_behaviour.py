@@ -47,7 +47,7 @@ def locked_out(db: Any, work: Callable[[Any], object], **options: Any) -> LockTi
                 work(txn)
         except LockTimeoutError as error:
             return error
-        except (TimeoutError, UndeterminedError):
+        except TimeoutError, UndeterminedError:
             continue
         break
     raise AssertionError("it was not locked out")

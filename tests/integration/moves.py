@@ -69,7 +69,7 @@ class Orders:
         def is_placed() -> bool:
             try:
                 return self.stores_of(region_id) == dict.fromkeys(numbers, 0)
-            except (ProbeFailed, StopIteration):
+            except ProbeFailed, StopIteration:
                 return False
 
         self.cluster.wait_for(is_placed, deadline_s)
@@ -130,7 +130,7 @@ def equal_checksums(calls: Calls, cluster: Cluster) -> dict[int, RangeChecksum]:
                 if len(sums) != 1:
                     return False
                 found[region.id] = sums.pop()
-        except (ProbeFailed, grpc.RpcError):
+        except ProbeFailed, grpc.RpcError:
             return False
         return True
 

@@ -87,7 +87,7 @@ def gets_in(address: str, greeting: bytes, tls: Tls) -> bool:
         ):
             connection.sendall(greeting)
             return bool(connection.recv(1))
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return False
 
 

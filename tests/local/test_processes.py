@@ -49,7 +49,7 @@ def is_alive(pid: int) -> bool:
     """True unless the process is gone or waits to be reaped by somebody else."""
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):  # the latter: gone between opening and reading
+    except FileNotFoundError, ProcessLookupError:  # the latter: gone between opening and reading
         return False
     return state != "Z"
 

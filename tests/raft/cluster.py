@@ -406,7 +406,7 @@ class Cluster:
             change = self._draw_change(node)
             self.note(f"{host.id} proposes {change}")
             node.propose_conf_change(b"", change)
-        except (ProposalDropped, ConfChangeError):
+        except ProposalDropped, ConfChangeError:
             self.done["refused"] += 1
         self.oracle.check(host)
 

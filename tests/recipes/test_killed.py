@@ -51,7 +51,7 @@ class Crew:
                 while not self.stop.is_set():
                     try:
                         work(db)
-                    except (ClientError, LeaseLostError):
+                    except ClientError, LeaseLostError:
                         continue  # a store was killed
                     except BaseException as error:
                         self.errors.append(error)

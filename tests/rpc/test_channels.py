@@ -42,7 +42,7 @@ class PingCounter:
                     self.pings[number] += head[3] == PING
                     answer = payload if head[3] == PING else b""
                     writer.write(bytes((0, 0, len(answer), head[3], ACK, 0, 0, 0, 0)) + answer)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

@@ -63,7 +63,7 @@ def test_an_access_list_is_kept(tmp_path):
     (path := tmp_path / "dump").touch()
     try:
         os.setxattr(path, ACL, acl)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         pytest.skip("this file system has no access lists")
     with replacing(path):
         pass

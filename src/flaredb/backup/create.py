@@ -14,7 +14,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from flaredb.backup.contents import has_expiring_versions, is_key
 from flaredb.backup.gaps import gaps_in, gaps_of_backup
@@ -53,8 +52,6 @@ from flaredb.rpc.pd import PdClient
 from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from flaredb.wire.states import decode_region
-
-_T = TypeVar("_T")
 
 HOLD_MS = 1_000
 ATTEMPTS_MAX = 20
@@ -197,7 +194,7 @@ async def create_backup(pd: PdClient, storage: Storage, options: Options) -> Man
             await asyncio.to_thread(discard_chunks, storage, unpublished, options.warn)
 
 
-async def _uninterrupted(work: Callable[..., _T], *arguments: object) -> _T:
+async def _uninterrupted[T](work: Callable[..., T], *arguments: object) -> T:
     """Run ``work`` in a thread. A cancellation waits for it, so that the marker is removed, and is removed last."""
     done = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
     try:

@@ -45,7 +45,7 @@ class EarlierBackups:
         for backup_id in reversed(backup_ids(self._storage)):
             try:
                 manifest = read_manifest(self._storage, backup_id)
-            except (FileMissing, FileArchived):
+            except FileMissing, FileArchived:
                 continue  # pruned meanwhile, or old
             except StorageError as error:
                 self._warn(f"{error}. This backup does not reuse it")

@@ -13,7 +13,7 @@ import hashlib
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -38,7 +38,6 @@ Change = tuple[int, int, bytes, bytes | None, int]
 CHANGE_BYTES = 200
 """About what a change takes in memory, besides its key and value."""
 
-T = TypeVar("T")
 
 _SEGMENT = re.compile(r"log/([^/]+)/(\d{20})-(\d{20})-(\d+)")
 _PIECE = re.compile(r"log/([^/]+)/pieces/(\d{20})-\w+")
@@ -205,7 +204,7 @@ def _pack(content: object, file_format: int) -> bytes:
     return bytes([file_format]) + hashlib.sha256(data).digest() + pack_chunk(data)
 
 
-def _unpack(name: str, packed: bytes, kind: type[T]) -> T:
+def _unpack[T](name: str, packed: bytes, kind: type[T]) -> T:
     if not packed or packed[0] not in (KEYS_FORMAT, LOG_FORMAT):
         raise BackupDamaged(f"{name} is damaged, or a later version wrote it: its format is not known")
     try:

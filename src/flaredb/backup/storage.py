@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import takewhile
 from pathlib import Path
-from typing import Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from flaredb.engine.ballast import file_system
 from flaredb.engine.rocks_options import RocksOptions
@@ -38,8 +38,6 @@ RESERVE_SHARES = {"chunks": 1.25, "log": 0.75}
 """How much of a store's reserve the files of a folder leave free, because a store may share the disk (ADR 65).
 
 A backup stops before that store refuses writes, and the log after it. Pruning can always write its markers."""
-
-T = TypeVar("T")
 
 
 class StorageError(FlareDBError):
@@ -98,7 +96,7 @@ class Location(Storage, Ageing, Protocol):
         ...
 
 
-def retried(attempt: Callable[[], T], is_transient: Callable[[Exception], bool]) -> T:
+def retried[T](attempt: Callable[[], T], is_transient: Callable[[Exception], bool]) -> T:
     """The result of ``attempt``, which is repeated for some seconds while its errors are transient."""
     for pause_s in RETRY_PAUSES_S:
         try:
@@ -167,7 +165,7 @@ class DirectoryStorage:
             os.utime(self._root / name)
         return True
 
-    def _do(self, name: str, done: str, operation: Callable[[Path], T]) -> T:
+    def _do[T](self, name: str, done: str, operation: Callable[[Path], T]) -> T:
         path = self._root / name
         try:
             return retried(lambda: operation(path), lambda error: getattr(error, "errno", None) in TRANSIENT)

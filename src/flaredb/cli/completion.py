@@ -34,7 +34,7 @@ def _known_by_pd(words_of: Callable[[Pd], Iterable[tuple[str, str]]]) -> Complet
 
         try:
             found = list(words_of(Pd(context.ensure_object(Session).addresses, TIMEOUT_S)))
-        except (FlareDBError, KeyError, TypeError, AttributeError):
+        except FlareDBError, KeyError, TypeError, AttributeError:
             return []
         return [CompletionItem(word, help=meaning) for word, meaning in found if word.startswith(incomplete)]
 

@@ -31,7 +31,7 @@ def guarded(run: Callable[[], Any], place: str = "") -> int:
         return _complain(place + explain_missing_binding("this command"), EXIT_USAGE)
     except OSError as error:
         return _complain(f"{place}{error.filename or 'the system'}: {error.strerror or error}", EXIT_FAILURE)
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         return EXIT_INTERRUPTED
 
 

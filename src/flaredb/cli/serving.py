@@ -5,13 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from flaredb.cli.exits import EXIT_FAILURE
 from flaredb.model.errors import FlareDBError
 from flaredb.model.exits import REMOVED_FILE
-
-Settings = TypeVar("Settings")
 
 
 class CannotServe(FlareDBError):
@@ -22,7 +19,9 @@ class CannotServe(FlareDBError):
         self.exit_status = exit_status
 
 
-def serve(run: Callable[[Settings], int], settings: Settings, data_dir: str, advice: Callable[[int, str], str]) -> int:
+def serve[Settings](
+    run: Callable[[Settings], int], settings: Settings, data_dir: str, advice: Callable[[int, str], str]
+) -> int:
     """Run a server with its data in ``data_dir`` and return its exit status.
 
     ``advice`` says what to do after a given exit status and reason.

@@ -10,20 +10,16 @@ from __future__ import annotations
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from binascii import crc32
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from flaredb.client.core.limits import ClientOptions, check_range, prefix_end
 from flaredb.model.keys import shared_bytes
-
-T = TypeVar("T")
-Keyed = TypeVar("Keyed", bound=tuple[bytes, ...])
 
 _VERSION = b"\x01"
 _HEAD_BYTES = 5
 
 
 @dataclass(frozen=True)
-class Page(Generic[T]):
+class Page[T]:
     """One page of a range, as ``page`` returns it."""
 
     records: list[T]
@@ -55,7 +51,7 @@ class PageQuery:
         self._checksum = crc32(b"%d %d %b%b" % (bool(reverse), len(self.low), self.low, self.high) + order)
         self._stem = _common_prefix(self.low, self.high)
 
-    def page(self, rows: list[Keyed]) -> Page[Keyed]:
+    def page[Keyed: tuple[bytes, ...]](self, rows: list[Keyed]) -> Page[Keyed]:
         """The page of the first rows. A row beyond the limit shows that another page follows."""
         return Page(rows[: self._limit], self._cursor(rows[self._limit - 1][0]) if len(rows) > self._limit else None)
 

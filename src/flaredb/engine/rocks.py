@@ -159,7 +159,7 @@ def _locked(directory: str) -> Iterator[None]:
     with Path(directory, "LOCK").open("ab") as lock:
         try:
             fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             raise EngineLocked from None
         yield
 
@@ -388,7 +388,7 @@ class RocksEngine(Reader):
                 left -= rows
                 if not left or not is_all:
                     return True
-        except (TooManyDeleted, BadBlock):
+        except TooManyDeleted, BadBlock:
             return True
         return False
 

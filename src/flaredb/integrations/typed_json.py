@@ -111,7 +111,7 @@ def _rebuild(plain: Any, shape: Shape) -> Any:
     if type(plain) is tuple:
         plain = {_key(key, keys[at]): _rebuild(item, items[at]) for at, (key, item) in enumerate(plain)}
     elif type(plain) is list:
-        plain = tuple(map(_rebuild, plain, items))
+        plain = tuple(map(_rebuild, plain, items, strict=False))
     return _MAKERS[name](plain) if name in _MAKERS else _instance(name, plain)
 
 

@@ -156,7 +156,7 @@ def _is_engine_free(part: Path) -> bool:
     with contextlib.suppress(FileNotFoundError), (part / "LOCK").open("r+b") as file:
         try:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return False
     return True
 

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from flaredb.local.waiting import pause
 from flaredb.model.address import Address
@@ -23,8 +23,6 @@ from flaredb.security.dialling import http_connection
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.wire.pb import kvrpcpb_pb2, metapb_pb2, pdpb_pb2
 from flaredb.wire.services import PD_METHODS, TIKV_METHODS, Method
-
-_T = TypeVar("_T")
 
 CALL_TIMEOUT_S = 2.0
 CHECKSUM_TIMEOUT_S = 30.0
@@ -202,7 +200,7 @@ class Probe:
             raise ProbeFailed(f"{address} does not answer {method.name}: {error.code.name} {error.details}") from error
 
 
-def asked_again(question: Callable[[], _T], deadline_s: float) -> _T:
+def asked_again[T](question: Callable[[], T], deadline_s: float) -> T:
     """Retry ``question`` until it succeeds: a leader may be changing. Errors: ProbeFailed after the deadline."""
     end_s = time.monotonic() + deadline_s
     while True:

@@ -12,7 +12,7 @@ import difflib
 import json
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
@@ -29,7 +29,6 @@ class Section(msgspec.Struct, frozen=True, kw_only=True):
     """Base of all sections."""
 
 
-AnySection = TypeVar("AnySection", bound=Section)
 _LISTS = (msgspec.inspect.ListType, msgspec.inspect.VarTupleType)
 _PARSERS: dict[str, tuple[str, Callable[[str], int], str]] = {
     "_ms": ("a duration", units.parse_duration_ms, units.DURATION_EXAMPLES),
@@ -37,7 +36,7 @@ _PARSERS: dict[str, tuple[str, Callable[[str], int], str]] = {
 }
 
 
-def build(
+def build[AnySection: Section](
     kind: type[AnySection], table: Mapping[str, Any], prefix: str = "", root: type[Section] | None = None
 ) -> AnySection:
     """Build a section from a TOML table; missing keys keep their defaults.

@@ -25,7 +25,7 @@ def shown_key(packed: bytes) -> str:
     rest = unpack_leading(packed)[1]
     try:
         texts = [_shown(value) for value in values_of(packed.removesuffix(rest))]
-    except (TypeError, ValueError, ArithmeticError, AttributeError):
+    except TypeError, ValueError, ArithmeticError, AttributeError:
         return f"{packed!r:.200}"
     if rest:
         texts.append("".join(map(_shown, completed(rest))) + "...")

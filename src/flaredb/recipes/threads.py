@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
 from threading import Event as Event
-from typing import Any, TypeVar
+from typing import Any
 
 from flaredb.client.database.sync_database import Database
 from flaredb.client.raw.sync_calls import SyncCalls
@@ -18,8 +18,6 @@ from flaredb.client.runtime.forks import fork_error
 from flaredb.client.runtime.green_threads import caller_id as caller_id
 from flaredb.client.runtime.green_threads import is_in_hub, new_lock, would_block_greenlets
 from flaredb.client.runtime.poll_loop import start_thread
-
-T = TypeVar("T")
 
 Db = Database | SyncCalls
 
@@ -53,7 +51,7 @@ def is_set_within(event: Event, timeout: float | None) -> bool:
     return event.is_set()
 
 
-def whole(work: Callable[..., T], *arguments: Any) -> T:
+def whole[T](work: Callable[..., T], *arguments: Any) -> T:
     """Run ``work`` to its end even if the caller is interrupted meanwhile, as by Ctrl-C; only then that is raised.
 
     A write whose caller is interrupted may still be applied, and later than what the caller does to undo it. A second

@@ -64,7 +64,7 @@ class BlockingChannel:
                 try:
                     while data := sock.recv(65_536):
                         connection.receive(data)
-                except (BlockingIOError, ssl.SSLWantReadError):
+                except BlockingIOError, ssl.SSLWantReadError:
                     if not connection.is_draining:
                         return self._dialled
             self.close()

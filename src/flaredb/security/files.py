@@ -61,5 +61,5 @@ def _take_rights(handle: int, path: Path, former: os.stat_result, mode_max: int)
 def _attributes(file: Path | int) -> list[str]:
     try:
         return os.listxattr(file)
-    except (AttributeError, OSError):  # the system or the file system has none
+    except AttributeError, OSError:  # the system or the file system has none
         return []

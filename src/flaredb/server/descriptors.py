@@ -62,6 +62,6 @@ def raise_descriptor_limit() -> None:
         if wanted <= highest:
             try:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-            except (ValueError, OSError):
+            except ValueError, OSError:
                 continue
             return

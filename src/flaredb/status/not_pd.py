@@ -36,7 +36,7 @@ def describe_stranger(place: Address, tls: Tls = NO_TLS) -> str:
         if isinstance(error, http.client.RemoteDisconnected):
             return f"{place} closes the connection without an answer: it is not PD, or a PD that is shutting down"
         return f"{place} is not PD's address: what listens there does not speak HTTP"
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return ""
     if kind is None:
         return f"{place} is not PD's address but another web server's"
@@ -50,7 +50,7 @@ def _pd_of(place: Address, tls: Tls) -> str:
     try:
         endpoints = json.loads(_ask(place, "/config", tls) or "")["pd"]["endpoints"]
         return f", whose PD is at {', '.join(map(str, endpoints))}"
-    except (OSError, http.client.HTTPException, ValueError, LookupError, TypeError):
+    except OSError, http.client.HTTPException, ValueError, LookupError, TypeError:
         return ""
 
 

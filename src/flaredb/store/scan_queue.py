@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Sequence
 from itertools import islice
-from typing import TypeVar
 
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
@@ -38,10 +37,7 @@ class Scan:
             self.ranges.append((cursor, end))
 
 
-S = TypeVar("S", bound=Scan)
-
-
-class ScanQueue(OrderedDict[RegionId, S]):
+class ScanQueue[S: Scan](OrderedDict[RegionId, S]):
     """Scans in the order of their turns. Only the first has begun."""
 
     def first(self) -> tuple[RegionId, S]:

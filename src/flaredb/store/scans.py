@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
-from typing import Generic, NamedTuple
+from typing import NamedTuple
 
 from flaredb.engine.base import BadBlock, Engine, TooManyDeleted
 from flaredb.model.commands import EXPIRY, TXN_HISTORY
@@ -18,7 +18,7 @@ from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import PurgeRange
 from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.replicas.peer import Peer
-from flaredb.store.scan_queue import S, ScanQueue
+from flaredb.store.scan_queue import Scan, ScanQueue
 from flaredb.store.state import StoreState
 from flaredb.store.writes.rows import RowWriter
 
@@ -163,7 +163,7 @@ def _can_run(store: StoreState, job: Job) -> bool:
     return job.poll(store) and not job.is_blocked(store)
 
 
-class RegionJob(Job, Generic[S]):
+class RegionJob[S: Scan](Job):
     """A job that reads one region after the other. A subclass says which ranges are due, and reads a slice."""
 
     def __init__(self, engine: Engine, next_poll_ms: int) -> None:

@@ -28,7 +28,6 @@ from flaredb.client.core.steps import (
     KeepVersions,
     Plan,
     Shield,
-    T,
     Together,
     Wait,
 )
@@ -118,7 +117,7 @@ class MemoryStore:
             raise ValueError(f"time only moves forward, and by a finite amount: {by} is not allowed")
         self._advanced_s += seconds
 
-    def run(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
+    def run[T](self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         """Internal: run a plan. Errors: the plan's; those of ``check_open``, called when it has waited."""
         running, requests = self._drive(core, plan), self._requests
         try:
@@ -136,7 +135,7 @@ class MemoryStore:
                 with self._changed:
                     self._changed.wait(ROUND_TRIP_S)
 
-    async def run_async(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
+    async def run_async[T](self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         """Internal: like run, for an event loop. Other tasks run during every call that would wait for a server."""
         requests = self._requests
         try:
@@ -152,7 +151,7 @@ class MemoryStore:
         if self._requests != requests_before:
             await asyncio.sleep(0)
 
-    async def _complete(self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
+    async def _complete[T](self, core: Core, plan: Plan[T], check_open: Callable[[], None]) -> T:
         running = self._drive(core, plan)
         try:
             while True:
@@ -208,7 +207,7 @@ class MemoryStore:
                 self._requests += 1
                 outcome = self._outcome(core, step)
 
-    def _await_any(self, core: Core, step: AnyOf) -> Generator[int, None, None]:
+    def _await_any(self, core: Core, step: AnyOf) -> Generator[int]:
         """Run a group's plans in turn. If the caller is cancelled, the group's next step goes on with them.
 
         A shielded plan, such as a commit, goes on in the background instead.
@@ -358,11 +357,11 @@ class MemoryClient(_OnStore, MappingCalls):
     def __iter__(self) -> Iterator[bytes]:
         return super().__iter__()
 
-    def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
+    def _run[T](self, plan: Plan[T], _timeout: Timeout = None) -> T:
         self._check_open()
         return self.store.run(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> SyncPending[T]:
+    def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> SyncPending[T]:
         try:
             return _Ended(self._run(plan), None)
         except Exception as error:
@@ -384,11 +383,11 @@ class AsyncMemoryClient(_OnStore, AsyncCalls):
     ) -> None:
         await self.close()
 
-    async def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
+    async def _run[T](self, plan: Plan[T], _timeout: Timeout = None) -> T:
         self._check_open()
         return await self.store.run_async(self._core, plan, self._check_open)
 
-    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
+    def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
         async def fetch() -> T:
             self._check_open()
             return await self.store._complete(self._core, plan, self._check_open)

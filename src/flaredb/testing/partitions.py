@@ -85,7 +85,7 @@ class Partitions:
             self._tasks.add(task)
             try:
                 await self._relay(reader, writer, host, port)
-            except (OSError, FrameError, asyncio.IncompleteReadError, asyncio.CancelledError):
+            except OSError, FrameError, asyncio.IncompleteReadError, asyncio.CancelledError:
                 pass
             finally:
                 self._tasks.discard(task)

@@ -61,7 +61,8 @@ def last_ts_of(row_key: bytes) -> int:
 
 def parse_row_key(row_key: bytes) -> tuple[bytes, int, int]:
     """(encoded key, ts, start_ts)."""
-    return row_key[PERIOD_BYTES : -_TIMES.size], *_TIMES.unpack(row_key[-_TIMES.size :])
+    ts, start_ts = _TIMES.unpack(row_key[-_TIMES.size :])
+    return row_key[PERIOD_BYTES : -_TIMES.size], ts, start_ts
 
 
 def next_period(view: View, first: bytes, end: bytes) -> bytes | None:

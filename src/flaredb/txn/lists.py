@@ -95,7 +95,7 @@ class _Merge:
         """It falls if so many entries would not fit into a page."""
         self._page_bytes = command.page_bytes
 
-    def run(self, scan_each: ScanEach) -> Generator[int, None, None]:
+    def run(self, scan_each: ScanEach) -> Generator[int]:
         least = 0
         while numbers := list(self._open):
             ranges = len(numbers)
@@ -109,7 +109,7 @@ class _Merge:
             for _, number, _ in self.entries[self.limit - 1 :]:
                 self._open.pop(number, None)
 
-    def _read(self, scan_each: ScanEach, numbers: list[int], share: int) -> Generator[int, None, None]:
+    def _read(self, scan_each: ScanEach, numbers: list[int], share: int) -> Generator[int]:
         found, at = PairsAnswer([], expiries=self.expiries), 0
         rests = yield from scan_each(self._scan, [self._open[number] for number in numbers], share, found)
         if self.limit > STEP_ROWS and (size_bytes := size_of_rows(found.pairs)):

@@ -488,7 +488,7 @@ def _relevant_locks(
 
 def _add_rows(
     command: KvScan, view: View, found: list[Any], locked: dict[bytes, _Met], answer: PairsAnswer
-) -> Generator[int, None, None]:
+) -> Generator[int]:
     """Like _add_pairs, for the rows of a scan."""
     encoded_keys = list(map(_KEY, found))
     return _add_pairs(command, view, decode_keys(encoded_keys), encoded_keys, list(map(_ROW, found)), locked, answer)
@@ -502,7 +502,7 @@ def _add_pairs(
     rows: list[bytes | None],
     locked: dict[bytes, _Met],
     answer: PairsAnswer,
-) -> Generator[int, None, None]:
+) -> Generator[int]:
     """Append what the read sees of the keys, whose rows of txn-latest are given. Yields the bytes that were read."""
     is_plain = not locked and not command.need_commit_ts
     pairs, key_only = answer.pairs, isinstance(command, KvScan) and command.key_only

@@ -240,7 +240,7 @@ def _at(value: Any, path: Any) -> Any:
                 return UNSET
             else:
                 value = value[step] if isinstance(step, int) or type(value) is list else getattr(value, step)
-    except (LookupError, TypeError, AttributeError):
+    except LookupError, TypeError, AttributeError:
         return UNSET
     return unwrapped(value)
 

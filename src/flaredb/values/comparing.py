@@ -85,7 +85,7 @@ def _first_difference(given: Any, read: Any, path: str, items_max: int) -> Diffe
             given, read = given[:items_max], read[:items_max]
     try:
         return None if given == read else next(differences(given, read, path, is_quick=True), None)
-    except (ValueError, TypeError, AttributeError, ArithmeticError):  # such as the == of an array
+    except ValueError, TypeError, AttributeError, ArithmeticError:  # such as the == of an array
         return next(differences(given, read, path), None)
 
 
@@ -104,10 +104,14 @@ def differences(given: Any, read: Any, path: str = "", is_quick: bool = False) -
             for name, part in fields.items():
                 yield from differences(part, read_fields[name], f"{path}.{name}", is_quick)
     elif isinstance(given, Mapping) and isinstance(read, Mapping) and given.keys() == read.keys():
-        for key in islice(compress(given, map(ne, given.values(), map(read.get, given))), 1) if is_quick else given:
+        for key in (
+            islice(compress(given, map(ne, given.values(), map(read.get, given), strict=False)), 1)
+            if is_quick
+            else given
+        ):
             yield from differences(given[key], read[key], f"{path}[{key!r:.40}]", is_quick)
     elif any(isinstance(given, each) and isinstance(read, each) for each in _SEQUENCES) and len(given) == len(read):
-        for at in islice(compress(count(), map(ne, given, read)), 1) if is_quick else range(len(given)):
+        for at in islice(compress(count(), map(ne, given, read, strict=False)), 1) if is_quick else range(len(given)):
             yield from differences(given[at], read[at], f"{path}[{at}]", is_quick)
     elif not is_equal(given, read):
         yield Difference(path, given, read)
@@ -117,7 +121,7 @@ def first_change(given: Any, read: Any) -> Difference | None:
     """The first part that a program could tell from its copy, even if they are equal: by its type or its time zone."""
     try:
         return _first_change(given, read)
-    except (RecursionError, ArithmeticError):  # a private attribute leads back to its record; a signalling NaN
+    except RecursionError, ArithmeticError:  # a private attribute leads back to its record; a signalling NaN
         return None
 
 

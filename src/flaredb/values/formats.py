@@ -129,7 +129,7 @@ def _may_have_offset(given: Any) -> bool:
     """Searches the value's JSON, which takes a tenth of the time of visiting its parts."""
     try:
         return bool(_OFFSET.search(msgspec.json.encode(given, enc_hook=lambda it: it.isoformat())))
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         return True
 
 

@@ -184,7 +184,7 @@ def _own_json(value: Any) -> Any:
 
     try:
         return UNSET if hasattr(value, "get_secret_value") else to_jsonable_python(value)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return UNSET
 
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 import msgspec
 
 from flaredb.model.exits import EXIT_STATE_CORRUPT
 
 RECORD_VERSION: Final = b"\x01"
-_T = TypeVar("_T")
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -24,7 +23,7 @@ def dump_record(record: object) -> bytes:
     return RECORD_VERSION + _encoder.encode(record)
 
 
-def load_record(data: bytes, kind: type[_T]) -> _T:
+def load_record[T](data: bytes, kind: type[T]) -> T:
     """The record in ``data``. Errors: StateCorrupted."""
     if data[:1] != RECORD_VERSION:
         raise StateCorrupted(f"{kind.__name__} record has version {data[:1]!r}, this build reads {RECORD_VERSION!r}")

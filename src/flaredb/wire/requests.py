@@ -224,7 +224,7 @@ def read_batch_put(request: pb.RawBatchPutRequest, rules: RequestRules) -> Write
     def read_expiring(start: int, end: int) -> Write:
         write = _puts(cf, pairs[start:end], rules)
         operations: list[Operation] = [
-            (PUT_EXPIRING, *operation[1:], ttl_ms)
+            (PUT_EXPIRING, *operation[1:], ttl_ms)  # type: ignore[misc]
             for operation, ttl_ms in zip(write.operations, ttls_ms[start:end], strict=True)
         ]
         return Write(operations, write.size_bytes + EXPIRY_BYTES * len(operations))

@@ -80,6 +80,6 @@ class RowsCheck:
         keys = [key for key, _ in rows]
         if not all(is_row_of(self._region, cf, key) for key in (keys[0], keys[-1])):
             raise StateCorrupted(f"a snapshot of region {self._region.id} holds rows outside of its range")
-        if (self._last is not None and self._last >= (cf, keys[0])) or not all(map(lt, keys, keys[1:])):
+        if (self._last is not None and self._last >= (cf, keys[0])) or not all(map(lt, keys, keys[1:], strict=False)):
             raise StateCorrupted(f"a snapshot of region {self._region.id} holds rows out of order")
         self._last = (cf, keys[-1])

@@ -40,7 +40,7 @@ def write(db, chance):
         try:
             db.run_transaction(work, isolation=isolation, pessimistic=chance.random() < 0.1)
             print("written", flush=True)
-        except (CodecError, TableError):
+        except CodecError, TableError:
             raise
         except ClientError as error:
             if not error.retryable and not error.undetermined:

@@ -39,10 +39,10 @@ def test_a_batch_is_limited_in_rows_and_bytes(db, monkeypatch, text, ahead):
 def test_a_refused_row_is_named_and_the_load_can_be_repeated(db):
     notes = db.table("notes", Note, key="id", indexes={"text": flaredb.Unique("text")})
     with pytest.raises(UniqueError, match=r"cannot load row 3 .* stopped after 3 rows"):
-        notes.load(map(Note, range(5), "abcae"))
+        notes.load(map(Note, range(5), "abcae", strict=False))
     with pytest.raises(CodecError, match=r"cannot load row 1 .*\$\.id"):
         notes.load([Note(0, "a"), Note(1e18)])
-    assert notes.load(map(Note, range(5), "abcde")) == notes.check().entries["text"] == 5
+    assert notes.load(map(Note, range(5), "abcde", strict=False)) == notes.check().entries["text"] == 5
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ def test_keys_that_occur_twice_are_counted_across_batches(db, monkeypatch, in_me
     for _ in range(2):  # stored rows do not count
         assert notes.load(map(Note, range(8))) == 8
     with pytest.warns(TableWarning, match=r"3 of 9 rows .* first row 5 .* with \(4\)"):
-        assert notes.load(map(Note, [0, 1, 2, 3, 4, 4, 5, 0, 2], "abcdefghi")) == 9
+        assert notes.load(map(Note, [0, 1, 2, 3, 4, 4, 5, 0, 2], "abcdefghi", strict=False)) == 9
     assert notes.get(0).text == "h"
 
 

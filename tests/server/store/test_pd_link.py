@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -42,7 +42,6 @@ TIMES = PdClientTimes(
     call_timeout_ms=30_000, retry_window_ms=100, connect_window_ms=30_000, retry_delay_ms_min=5, retry_delay_ms_max=20
 )
 STORE = StoreMeta(StoreId(1), "127.0.0.1:20160", "127.0.0.1:20170", version="6.5.0")
-AnInput = TypeVar("AnInput")
 
 
 def region(region_id: int, start_key: bytes, end_key: bytes, *store_ids: int) -> Region:
@@ -79,7 +78,7 @@ class Store:
         await self.driver.stop()
         await self.client.heartbeats.stop()
 
-    def told(self, kind: type[AnInput]) -> list[AnInput]:
+    def told[AnInput](self, kind: type[AnInput]) -> list[AnInput]:
         return [item for item in self.inputs if isinstance(item, kind)]
 
 

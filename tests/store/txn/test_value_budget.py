@@ -52,7 +52,7 @@ class Measured(Rig):
         super().round(advance_ms)
 
     def commands(self, make, keys=KEYS):
-        return list(map(make, timestamps(self, len(keys)), keys))
+        return list(map(make, timestamps(self, len(keys)), keys, strict=False))
 
 
 @pytest.fixture

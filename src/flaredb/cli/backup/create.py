@@ -100,7 +100,7 @@ def create(
             if known_chunks(storage) >= chunks:
                 raise
             manifest = attempt()
-        except (BackupFailed, StorageError):
+        except BackupFailed, StorageError:
             if keep is not None:
                 prune_before(keep)
             raise

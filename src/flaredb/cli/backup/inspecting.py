@@ -46,7 +46,7 @@ def list_backups(session: Session, place: str) -> None:
             Column("size", True),
         ]
     )
-    raw = []
+    raw: list[dict[str, object]] = []
     for backup_id in sorted(plan.backups | plan.damaged):
         if damage := plan.damaged.get(backup_id):
             table.rows.append([backup_id, damage, "", "", "", ""])

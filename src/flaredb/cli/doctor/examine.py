@@ -174,7 +174,7 @@ def _runs(subject: Subject, tls: Tls) -> bool:
     try:
         own = (subject.data_dir, str(Path(subject.data_dir, "store-1")))
         return bool(page.answered and json.loads(page.text)["storage"]["data-dir"] in own)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return False
 
 
@@ -213,7 +213,7 @@ def _clock(pd: Pd) -> Iterator[Finding]:
 
     try:
         yield machine.judge_clock(clock_samples(pd.addresses, pd.tls), pd.clocks().time_s - time.time())
-    except (FlareDBError, TimeoutError, RpcError):
+    except FlareDBError, TimeoutError, RpcError:
         yield machine.judge_clock(())
 
 

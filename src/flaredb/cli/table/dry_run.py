@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class DryRun:
@@ -21,7 +19,7 @@ class DryRun:
         """Remove the temporary file."""
         self._written.close()
 
-    async def run_transaction(self, work: Callable[[Any], Awaitable[T]], timeout: float | None) -> T:
+    async def run_transaction[T](self, work: Callable[[Any], Awaitable[T]], timeout: float | None) -> T:
         """Errors: those of ``work``; OSError if the temporary file cannot be written."""
 
         async def rolled_back(txn: Any) -> T:

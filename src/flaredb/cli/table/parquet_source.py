@@ -201,7 +201,7 @@ def _empty_columns(parquet: Any) -> set[str]:
             for batch in group_batches(parquet, number, sorted(empty)) if empty else ():
                 if not (empty := {name for name in empty if batch.column(name).null_count == len(batch)}):
                     break
-    except (pa.ArrowException, OSError, KeyError):  # the import reports that when it gets there
+    except pa.ArrowException, OSError, KeyError:  # the import reports that when it gets there
         return set()
     return empty
 

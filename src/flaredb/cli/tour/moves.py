@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from flaredb.cli.tour.state import Tour
 from flaredb.local.cluster import StoreProcess
@@ -18,7 +17,6 @@ from flaredb.model.notation import readable_key
 from flaredb.status.pd_http import Pd, PdRefused, PdUnreachable
 
 MOVE_DEADLINE_S = 60.0
-_T = TypeVar("_T")
 
 
 class MovesFailed(FlareDBError):
@@ -118,12 +116,12 @@ def _wait(condition: Callable[[], bool], what: str) -> None:
         try:
             if condition():
                 return
-        except (PdRefused, PdUnreachable, ProbeFailed):
+        except PdRefused, PdUnreachable, ProbeFailed:
             pass
         if time.monotonic() >= end_s:
             raise MovesFailed(f"{what} after {MOVE_DEADLINE_S:g} s")
         pause(0.05)
 
 
-def _until(question: Callable[[], _T]) -> _T:
+def _until[T](question: Callable[[], T]) -> T:
     return asked_again(question, MOVE_DEADLINE_S)

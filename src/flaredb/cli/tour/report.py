@@ -6,12 +6,10 @@ import contextlib
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from rich.console import Console
-
-Item = TypeVar("Item")
 
 
 @dataclass(slots=True)
@@ -50,7 +48,7 @@ class TourReport:
         for line in others:
             self._print(f"   {'':<10} {line}")
 
-    def each(self, items: Sequence[Item], label: str) -> Iterator[Item]:
+    def each[Item](self, items: Sequence[Item], label: str) -> Iterator[Item]:
         """Iterate over the items. On a terminal, show a progress bar that disappears at the end."""
         if not self.console.is_terminal:
             yield from items

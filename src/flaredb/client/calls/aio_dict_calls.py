@@ -9,7 +9,6 @@ from flaredb.client.calls.aio_data import AsyncWrites
 from flaredb.client.calls.dict_syntax import AsyncAsMapping
 from flaredb.client.core.limits import Buffer, Timeout, as_bytes
 from flaredb.client.core.results import REQUIRED, or_default
-from flaredb.client.core.steps import T
 
 
 class DictCalls(AsyncWrites, AsyncAsMapping):
@@ -18,7 +17,7 @@ class DictCalls(AsyncWrites, AsyncAsMapping):
     @overload
     async def pop(self, key: Buffer, *, timeout: Timeout = None) -> bytes: ...
     @overload
-    async def pop(self, key: Buffer, default: T, *, timeout: Timeout = None) -> bytes | T: ...
+    async def pop[T](self, key: Buffer, default: T, *, timeout: Timeout = None) -> bytes | T: ...
     async def pop(self, key: Buffer, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Remove a key and return its value, or ``default`` if it has none. Errors: KeyError without a ``default``."""
         value = await self.get_and_delete(key, timeout=timeout)

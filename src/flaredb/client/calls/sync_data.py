@@ -11,7 +11,7 @@ from flaredb.client.calls.usage import warns_of_lone_start
 from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.scan_spec import ScanSpec, check_scan
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Plan
 from flaredb.lazy_types import lazy_types
 from flaredb.model.modify import Action
 
@@ -30,16 +30,16 @@ class SyncReads:
 
     _operations: Operations | SingleCalls | TxnOperations
 
-    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    def _run[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
+    def _begin[T](self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         raise NotImplementedError
 
     @overload
     def get(self, key: Buffer, *, cf: str | None = None, timeout: Timeout = None) -> bytes | None: ...
     @overload
-    def get(self, key: Buffer, default: T, *, cf: str | None = None, timeout: Timeout = None) -> bytes | T: ...
+    def get[T](self, key: Buffer, default: T, *, cf: str | None = None, timeout: Timeout = None) -> bytes | T: ...
     def get(self, key: Buffer, default: Any = None, *, cf: str | None = None, timeout: Timeout = None) -> Any:
         """The value of a key, or ``default`` if the key is missing. An empty value is returned as b""."""
         value = self._run(self._operations.get(key, cf, timeout), timeout)
@@ -151,7 +151,7 @@ class SyncReads:
 class SyncWrites(SyncReads):
     """The reads and writes of a raw client, a database or a transaction."""
 
-    def _change(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    def _change[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan that writes."""
         return self._run(plan, timeout)
 

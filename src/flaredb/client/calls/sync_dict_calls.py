@@ -9,7 +9,6 @@ from flaredb.client.calls.dict_syntax import AsMapping
 from flaredb.client.calls.sync_data import SyncWrites
 from flaredb.client.core.limits import Buffer, Timeout, as_bytes
 from flaredb.client.core.results import REQUIRED, or_default
-from flaredb.client.core.steps import T
 
 
 class DictCalls(SyncWrites, AsMapping):
@@ -18,7 +17,7 @@ class DictCalls(SyncWrites, AsMapping):
     @overload
     def pop(self, key: Buffer, *, timeout: Timeout = None) -> bytes: ...
     @overload
-    def pop(self, key: Buffer, default: T, *, timeout: Timeout = None) -> bytes | T: ...
+    def pop[T](self, key: Buffer, default: T, *, timeout: Timeout = None) -> bytes | T: ...
     def pop(self, key: Buffer, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Remove a key and return its value, or ``default`` if it has none. Errors: KeyError without a ``default``."""
         value = self.get_and_delete(key, timeout=timeout)

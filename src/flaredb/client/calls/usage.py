@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from functools import wraps
 from inspect import iscoroutinefunction
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from flaredb.client.core.errors import UsageWarning
 from flaredb.values.errors import warn_caller
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def warn(text: str) -> None:
@@ -18,7 +16,7 @@ def warn(text: str) -> None:
     warn_caller(text, UsageWarning)
 
 
-def warns_of_lone_start(delete_range: F) -> F:
+def warns_of_lone_start[F: Callable[..., Any]](delete_range: F) -> F:
     """Decorator for ``delete_range``, which cannot see by itself whether ``start`` was passed by position."""
 
     @wraps(delete_range)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import chain
-from typing import Any, Generic
+from typing import Any
 
 from flaredb.client.core.deadlines import too_many_keys
 from flaredb.client.core.errors import ClientError, PartialWriteError, partial_write
 from flaredb.client.core.history import History
 from flaredb.client.core.read_window import TRANSFER_MS
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
-from flaredb.client.core.steps import Plan, Query, T, Together
+from flaredb.client.core.steps import Plan, Query, Together
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
 from flaredb.model.pages import size_of_rows
@@ -28,7 +28,7 @@ REGIONS_ASKED_FOR = 64
 
 
 @dataclass(slots=True)
-class Batch(Generic[T]):
+class Batch[T]:
     """What all parts of a batch share. Items are tuples whose first element is the key, in ascending order."""
 
     make: Callable[[Sequence[Any]], Query[T]]
@@ -39,7 +39,7 @@ class Batch(Generic[T]):
     """The limit that the requests of a read have (model/pages.py)."""
 
 
-def run_batch(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
+def run_batch[T](core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
     """Send all of ``items`` and retry their requests. Pre: items are in ascending order and not empty.
 
     Result: the requests' results, in no particular order. Errors: one of the parts' ClientErrors, preferably
@@ -51,7 +51,7 @@ def run_batch(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -
     return (yield from _send(core, batch, items))
 
 
-def _send(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
+def _send[T](core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
     row_bytes = 0 if batch.is_write else core.row_bytes
     parts = yield from cut(core, items, batch.deadline_ms, row_bytes)
     results, errors = yield from run_each(
@@ -62,7 +62,7 @@ def _send(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Pl
     return results
 
 
-def run_each(
+def run_each[T](
     core: Core,
     parts: Sequence[Sequence[tuple[bytes, ...]]],
     run: Callable[[Sequence[tuple[bytes, ...]]], Plan[list[T]]],
@@ -107,7 +107,7 @@ def run_each(
     return [], errors
 
 
-def _part(core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
+def _part[T](core: Core, batch: Batch[T], items: Sequence[tuple[bytes, ...]]) -> Plan[list[T]]:
     last = items[-1][0]
 
     def make(_region: Region) -> Query[T]:

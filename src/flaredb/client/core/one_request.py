@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from msgspec import Struct
 
-from flaredb.client.core.steps import AskStore, Plan, Step, T
-
-U = TypeVar("U")
+from flaredb.client.core.steps import AskStore, Plan, Step
 
 UNDECIDED: Any = object()
 
@@ -24,7 +22,7 @@ Resume = Callable[[], Step | Ended]
 """Returns the next step of a plan that has begun on another thread."""
 
 
-class OneRequest(Generator[Step, Any, T]):
+class OneRequest[T](Generator[Step, Any, T]):
     """The parts of such a call. Whoever does not know them can run it like any plan.
 
     ``first`` makes the plan that yields the request. Up to that, and after a response that is no Failure, this plan
@@ -42,7 +40,7 @@ class OneRequest(Generator[Step, Any, T]):
 
     _begun: Plan[Any]
 
-    def __init__(
+    def __init__[U](
         self,
         first: Callable[[], Plan[U]],
         conclude: Callable[[U], T],
@@ -94,7 +92,7 @@ class OneRequest(Generator[Step, Any, T]):
         return self._plan
 
 
-class _Resumed(Generator[Step, Any, T]):
+class _Resumed[T](Generator[Step, Any, T]):
     """A plan that has begun, for ``yield from``, which would send it None."""
 
     __slots__ = ("_plan", "_resume")
@@ -115,7 +113,7 @@ class _Resumed(Generator[Step, Any, T]):
         return self._plan.throw(error)
 
 
-def converted(plan: Plan[U], convert: Callable[[U], T]) -> Plan[T]:
+def converted[U, T](plan: Plan[U], convert: Callable[[U], T]) -> Plan[T]:
     """The plan with another form of result. Unlike ``yield from``, this keeps a OneRequest one."""
     if type(plan) is not OneRequest:
         return _converted(plan, convert)
@@ -129,5 +127,5 @@ def converted(plan: Plan[U], convert: Callable[[U], T]) -> Plan[T]:
     )
 
 
-def _converted(plan: Plan[U], convert: Callable[[U], T]) -> Plan[T]:
+def _converted[U, T](plan: Plan[U], convert: Callable[[U], T]) -> Plan[T]:
     return convert((yield from plan))

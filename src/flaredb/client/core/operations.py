@@ -32,7 +32,7 @@ from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.core.retry import Core
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.scans import Cursor, next_page
-from flaredb.client.core.steps import Plan, Query, T
+from flaredb.client.core.steps import Plan, Query
 from flaredb.client.core.tikv import has_expiry, require_conditional_delete
 from flaredb.model.commands import (
     COMPARE_AND_SWAP,
@@ -115,7 +115,7 @@ class Operations:
             None if new is None else wanted,
             *((ttl_ms,) if ttl_ms else ()),
         )
-        command = Write([operation], len(key) + len(expected) + len(wanted))
+        command = Write([operation], len(key) + len(expected) + len(wanted))  # type: ignore[list-item]
         return self._swap(key, command, new is None, self._deadline(timeout))
 
     def _swap(self, key: bytes, command: Write, deletes: bool, deadline_ms: int) -> Plan[SwapResult]:
@@ -318,7 +318,7 @@ class Operations:
             rows += len(page)
         return rows
 
-    def _walk(
+    def _walk[T](
         self,
         start: bytes,
         high: bytes,

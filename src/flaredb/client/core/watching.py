@@ -111,7 +111,7 @@ def decode_revision(revision: str) -> tuple[int, list[_Place]]:
         form, cluster_id, places = _decode(from_text(revision))
         if form == _FORM and places:
             return cluster_id, places
-    except (ValueError, AttributeError, msgspec.MsgspecError):
+    except ValueError, AttributeError, msgspec.MsgspecError:
         pass
     raise ValueError(
         f"{str(revision)[:60]!r} is not a revision of a watch; take it from event.revision or watch.revision"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.aio_runner import AsyncRunner
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 else:
     [CommitEvent, Committed] = lazy_types("flaredb.client.core.txn.events", "CommitEvent", "Committed")
     [CommitWatching] = lazy_types("flaredb.client.core.txn.watch.watching", "CommitWatching")
-
-T = TypeVar("T")
 
 
 class DatabaseWatch(AsyncIterator["CommitEvent"]):
@@ -75,7 +73,7 @@ class DatabaseWatch(AsyncIterator["CommitEvent"]):
         while (found := await self.next_transaction()) is not None:
             yield found
 
-    async def _take(self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
+    async def _take[T](self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
         if not await self._check(due_ms):
             return None

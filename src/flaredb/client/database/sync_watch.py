@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.sync_runner import SyncRunner
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 else:
     [CommitEvent, Committed] = lazy_types("flaredb.client.core.txn.events", "CommitEvent", "Committed")
     [CommitWatching] = lazy_types("flaredb.client.core.txn.watch.watching", "CommitWatching")
-
-T = TypeVar("T")
 
 
 class DatabaseWatch(Iterator["CommitEvent"]):
@@ -73,7 +71,7 @@ class DatabaseWatch(Iterator["CommitEvent"]):
         while (found := self.next_transaction()) is not None:
             yield found
 
-    def _take(self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
+    def _take[T](self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)
         if not self._check(due_ms):
             return None

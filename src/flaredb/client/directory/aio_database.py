@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Self
 
 from flaredb.client.core.limits import ClientOptions, Timeout
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Plan
 from flaredb.client.database.aio_database import Database
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.directory.use import Directory, wait_async
@@ -20,11 +20,11 @@ class _Client(Client):
         super().__init__(options=directory.client_options(options))
         self._check_in_place = directory.check_in_place
 
-    async def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    async def _run[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         self._check_in_place()
         return await super()._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> AsyncPending[T]:
+    def _begin[T](self, plan: Plan[T], timeout: Timeout = None) -> AsyncPending[T]:
         self._check_in_place()
         return super()._begin(plan, timeout)
 

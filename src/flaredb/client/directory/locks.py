@@ -112,7 +112,7 @@ class Locks:
         """
         try:
             published, network, host, data, store = (self.run / ORIGIN).read_text(encoding="utf-8").split("\n")
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return True
         if published != address:
             return True

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.client.core.limits import ClientOptions, Timeout
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Plan
 from flaredb.client.database.isolation import Isolation
 from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.use import Directory, wait
@@ -18,11 +18,11 @@ class _Client(Client):
         super().__init__(options=directory.client_options(options))
         self._check_in_place = directory.check_in_place
 
-    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    def _run[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         self._check_in_place()
         return super()._run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> SyncPending[T]:
+    def _begin[T](self, plan: Plan[T], timeout: Timeout = None) -> SyncPending[T]:
         self._check_in_place()
         return super()._begin(plan, timeout)
 

@@ -8,13 +8,13 @@ import sys
 import warnings
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, Unpack, cast, overload
 
 from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Immediate, Plan, T
+from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.runtime import forks
@@ -30,11 +30,8 @@ else:
     [AsyncTypedClient] = lazy_types("flaredb.client.raw.aio_typed", "AsyncTypedClient")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class _Call(asyncio.Future[T]):
+class _Call[T](asyncio.Future[T]):
     """Reports its cancellation at once: the next write may begin before the cancelled task runs again."""
 
     __slots__ = ("core",)
@@ -116,7 +113,7 @@ class Client(AsyncCalls):
             if forks.pid == os.getpid() and not driver.loop.is_closed():
                 driver.loop.call_soon_threadsafe(driver.begin_close)
 
-    async def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
+    async def _run[T](self, plan: Plan[T], _timeout: Timeout = None) -> T:
         driver = self._driver
         if driver is None or driver.loop is not asyncio.get_running_loop() or forks.pid != os.getpid():
             driver = self._connected()
@@ -127,7 +124,7 @@ class Client(AsyncCalls):
         driver.start(plan, future)
         return await future
 
-    def _begin(self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
+    def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
         driver = self._connected()
         future = driver.loop.create_future()
         driver.start(plan, future)
@@ -168,7 +165,7 @@ def connect(
     **options: Unpack[ConnectOptions],
 ) -> AsyncTypedClient[str, Any]: ...
 @overload
-def connect(
+def connect[K, V](
     addresses: str | Iterable[str] | None = None, *, codec: Codec[K, V], **options: Unpack[ConnectOptions]
 ) -> AsyncTypedClient[K, V]: ...
 def connect(

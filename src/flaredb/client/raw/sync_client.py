@@ -8,13 +8,13 @@ import sys
 import warnings
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, Unpack, cast, overload
 
 from flaredb.client.calls.dict_syntax import DictReads, DictWrites
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.one_request import OneRequest
 from flaredb.client.core.operations import Operations
-from flaredb.client.core.steps import Immediate, Plan, T
+from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.client.runtime import forks
@@ -32,9 +32,6 @@ if TYPE_CHECKING:
 else:
     [TypedClient] = lazy_types("flaredb.client.raw.sync_typed", "TypedClient")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class MappingCalls(SyncCalls, DictReads, DictWrites):
@@ -113,7 +110,7 @@ class Client(MappingCalls):
             runner.begin_close()
             warnings.warn(f"{self!r} was not closed; use with, or close()", ResourceWarning, 2, source=self)
 
-    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    def _run[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         runner = self._runner
         if runner is None or runner.pid != os.getpid():
             runner = self._connected()
@@ -121,7 +118,7 @@ class Client(MappingCalls):
             return cast("T", plan.run())
         return run_directly(runner, plan, timeout) if type(plan) is OneRequest else runner.run(plan, timeout)
 
-    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> SyncPending[T]:
+    def _begin[T](self, plan: Plan[T], timeout: Timeout = None) -> SyncPending[T]:
         return self._connected().begin(plan, timeout)
 
     def _fetch_events(self, plan: Plan[None], timeout: Timeout) -> None:
@@ -159,7 +156,7 @@ def connect(
     **options: Unpack[ConnectOptions],
 ) -> TypedClient[str, Any]: ...
 @overload
-def connect(
+def connect[K, V](
     addresses: str | Iterable[str] | None = None, *, codec: Codec[K, V], **options: Unpack[ConnectOptions]
 ) -> TypedClient[K, V]: ...
 def connect(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.client.views.coding import Coding
@@ -15,11 +15,8 @@ if TYPE_CHECKING:
 else:
     [Database] = lazy_types("flaredb.client.database.sync_database", "Database")
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class TypedClient(View[K, V]):
+class TypedClient[K, V](View[K, V]):
     """What ``connect(codec=...)`` returns: a View of all raw data, with keys of type K and values of type V."""
 
     raw: SyncCalls
@@ -33,7 +30,7 @@ class TypedClient(View[K, V]):
         self.raw.close()
 
 
-class TypedDatabase(View[K, V]):
+class TypedDatabase[K, V](View[K, V]):
     """What ``open(codec=...)`` returns: a View of the whole database, with keys of type K and values of type V."""
 
     raw: Database

@@ -31,5 +31,5 @@ def wall_s() -> float:
     """Seconds of a clock that is set together with the system's. Only differences have a meaning."""
     try:
         return time.clock_gettime(time.CLOCK_TAI)
-    except (AttributeError, OSError):  # only Linux has it
+    except AttributeError, OSError:  # only Linux has it
         return time.clock_gettime(time.CLOCK_REALTIME)

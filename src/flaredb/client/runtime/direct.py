@@ -12,7 +12,7 @@ from typing import Any
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.one_request import UNDECIDED, Ended, OneRequest
-from flaredb.client.core.steps import AskTxnStore, T
+from flaredb.client.core.steps import AskTxnStore
 from flaredb.client.runtime.io_thread import Call, DirectPath, IoThread
 from flaredb.client.runtime.runner import Runner
 from flaredb.model.outcomes import FAILURES, ResponseLost
@@ -24,7 +24,7 @@ BESIDE_MAX = 16
 _UNHEARD = ResponseLost("its caller has stopped waiting for the response")
 
 
-def run_directly(runner: Runner, request: OneRequest[T], timeout: Timeout) -> T:
+def run_directly[T](runner: Runner, request: OneRequest[T], timeout: Timeout) -> T:
     """Like Runner.run."""
     thread = runner.only_thread()
     if thread is None or (path := thread.direct) is None or not _may_begin(runner, thread, path, request):
@@ -44,7 +44,7 @@ def run_directly(runner: Runner, request: OneRequest[T], timeout: Timeout) -> T:
     return runner.run(request.continued(lambda: step), timeout)
 
 
-def _may_begin(runner: Runner, thread: IoThread, path: DirectPath, request: OneRequest[T]) -> bool:
+def _may_begin[T](runner: Runner, thread: IoThread, path: DirectPath, request: OneRequest[T]) -> bool:
     """A write must follow abandoned ones (locking/abandoned.py), and only an I/O thread can wait for them."""
     core: Any = path.driver.core
     if request.settles and not (
@@ -54,7 +54,7 @@ def _may_begin(runner: Runner, thread: IoThread, path: DirectPath, request: OneR
     return path.driver.calls() <= BESIDE_MAX
 
 
-def _write(
+def _write[T](
     runner: Runner, thread: IoThread, path: DirectPath, request: OneRequest[T], step: AskTxnStore, timeout: Timeout
 ) -> tuple[Any, Call | None]:
     """Returns a response that settles the write, or UNSENT, or None; and its call, if an I/O thread has taken that.
@@ -94,7 +94,7 @@ def _write(
             runner.current.reset(token)
 
 
-def _ask(path: DirectPath, request: OneRequest[T], step: AskTxnStore, is_wanted: Callable[[], object]) -> Any:
+def _ask[T](path: DirectPath, request: OneRequest[T], step: AskTxnStore, is_wanted: Callable[[], object]) -> Any:
     method, data = path.driver.transactional().encode(step)
     outcome = path.links.ask(
         step.route.store_id,

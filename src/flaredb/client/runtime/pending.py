@@ -5,28 +5,26 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Protocol
 
-from flaredb.client.core.steps import T_co
 
-
-class AsyncPending(Protocol[T_co]):
+class AsyncPending[T](Protocol):
     """A running plan that a coroutine can wait for. It goes on if the wait is cancelled."""
 
     @property
     def has_failed(self) -> bool:
         """True if it has ended without a result."""
 
-    async def result(self) -> T_co:
+    async def result(self) -> T:
         """Wait for the plan's result. Errors: the plan's."""
 
 
-class SyncPending(Protocol[T_co]):
+class SyncPending[T](Protocol):
     """A running plan that a thread can wait for. It goes on if the wait is interrupted."""
 
     @property
     def has_failed(self) -> bool:
         """True if it has ended without a result."""
 
-    def result(self) -> T_co:
+    def result(self) -> T:
         """Wait for the plan's result. Errors: the plan's."""
 
 

@@ -14,7 +14,7 @@ import sys
 import threading
 from collections.abc import Callable
 from contextvars import Context, ContextVar
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from flaredb.client.core.errors import ClosedError, TimeoutError, WrongLoopError
 from flaredb.client.core.limits import Timeout, in_seconds
@@ -27,8 +27,6 @@ from flaredb.client.runtime.forks import fork_error
 from flaredb.client.runtime.io_thread import CLOSE_DEADLINE_S, Call, IoThread, unknown_outcome
 from flaredb.client.runtime.plan_driver import closed_error
 from flaredb.client.runtime.poll_loop import start_thread
-
-T = TypeVar("T")
 
 CHECK_S = 0.025
 """An I/O thread that has not reacted to a wake after this time has missed a check. Missed checks are counted, and not
@@ -83,7 +81,7 @@ class Runner:
         self._checks_at_once = 1
         self._is_closed = False
 
-    def run(self, plan: Plan[T], timeout: Timeout, is_pinned: bool = False) -> T:
+    def run[T](self, plan: Plan[T], timeout: Timeout, is_pinned: bool = False) -> T:
         """Run a plan, and return its result. Errors: the plan's.
 
         The plan keeps its own deadline. ``timeout`` is the same in seconds, for the case that its thread is blocked;
@@ -134,7 +132,7 @@ class Runner:
         """False once closing has begun."""
         return not self._is_closed
 
-    def begin(self, plan: Plan[T], timeout: Timeout) -> Pending[T]:
+    def begin[T](self, plan: Plan[T], timeout: Timeout) -> Pending[T]:
         """Start a plan that goes on while its caller does something else, even if that is interrupted."""
         call = Call(plan, self._new_lock())
         self._offer(call, False)
@@ -272,7 +270,7 @@ class Runner:
             serve(lambda: call.is_over or call.taken_by is not fallback)
 
 
-class Pending(Generic[T]):
+class Pending[T]:
     """A plan that has been started."""
 
     def __init__(self, runner: Runner, call: Call, timeout: Timeout) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from flaredb.client.core.errors import ClientError, ClosedError, TableError, TableWarning, TransactionTooLargeError
 from flaredb.client.core.limits import Timeout
@@ -19,14 +19,11 @@ from flaredb.client.tables.stored import span
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.values.errors import warn_caller
 
-R = TypeVar("R")
-T = TypeVar("T")
-
 DELETED_AT_ONCE = 1024
 """At most so many rows are in memory, to find their index entries; fewer if they exceed BYTES_AT_ONCE."""
 
 
-class RangeDeletes(Query[R]):
+class RangeDeletes[R](Query[R]):
     """The queries of a table or an index, and the delete of what they find."""
 
     _source: Source | Transaction
@@ -171,7 +168,7 @@ class RangeDeletes(Query[R]):
         await rows.write()
         return len(doomed), [key for key in keys if layout.rows + key in left]
 
-    async def _transact(self, work: Callable[[Transaction], Awaitable[T]], timeout: Timeout) -> T:
+    async def _transact[T](self, work: Callable[[Transaction], Awaitable[T]], timeout: Timeout) -> T:
         """Do ``work`` as one call of the caller's transaction, or else in one of its own."""
 
         async def alone(txn: Transaction, timeout: Timeout = None) -> T:

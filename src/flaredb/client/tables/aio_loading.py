@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -17,14 +17,12 @@ from flaredb.client.tables.stored import Row, shown_key
 from flaredb.model.limits import MIB
 from flaredb.values.errors import warn_caller
 
-R = TypeVar("R")
-
 BATCH_ROWS = 1_000
 BATCH_BYTES = MIB
 """A batch ends with the record that takes it to this size."""
 
 
-class Loading(Generic[R]):
+class Loading[R]:
     """One call of Table.load. Batches are written in their order, so the last record of a key counts."""
 
     def __init__(self, table: TableWrites[R], ttl: Ttl | None, timeout: Timeout) -> None:

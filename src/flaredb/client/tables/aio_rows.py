@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -22,8 +22,6 @@ from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import Definition, Row, StoredIndex, defaults_of, encode_row, shown_key, span
 from flaredb.client.tables.traps import warn_of_traps
 from flaredb.client.txn.aio_transaction import Transaction
-
-R = TypeVar("R")
 
 Keys = list[bytes]
 
@@ -62,7 +60,7 @@ class _Guard:
             txn.join().require_value(self._key, self._value, is_stable=True)
 
 
-class Rows(Generic[R]):
+class Rows[R]:
     """One write to a table in a transaction: ``read`` the rows, set their changes, and ``write``."""
 
     definition: Definition
@@ -302,7 +300,7 @@ class Rows(Generic[R]):
                 has_written = True
             if deletes:
                 await self._txn.delete_many(deletes)
-        except (ValueError, NotSupportedError, TransactionError):  # the call that raises these has written nothing
+        except ValueError, NotSupportedError, TransactionError:  # the call that raises these has written nothing
             self._guard.unfinished -= not has_written
             raise
         self._guard.unfinished -= 1 + self._must_write

@@ -124,7 +124,7 @@ class Selection:
         self._fields = len(as_tuple(given[0])) if given else 0
         self.incomparable: dict[bytes, str] = {}
         # The prefix, low and high of each part. Plain values need no Bounds, which would be much of the cost of a feed.
-        if all(map(is_, limits, _NO_LIMITS)) and set(map(type, given)) == {declared.own_type(columns[0])}:
+        if all(map(is_, limits, _NO_LIMITS, strict=False)) and set(map(type, given)) == {declared.own_type(columns[0])}:
             self._spans = [(stem, *span(stem)) for stem in sorted(set(map(pack_part, given)))]
         else:
             self._spans = [(part.prefix, part.low, part.high) for part in self.parts]

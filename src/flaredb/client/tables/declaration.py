@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -35,8 +35,6 @@ from flaredb.client.tables.versions import Upgrades, Versions
 from flaredb.tuples import Key, pack, pack_part
 from flaredb.values.errors import warn_caller
 from flaredb.values.models import is_model
-
-R = TypeVar("R")
 
 CONFIRM_AGAIN_S = 1
 """Reads by key that miss their row read the definition at most this often."""
@@ -68,7 +66,7 @@ class Unique:
 Indexes = Mapping[str, str | Each | Unique | Sequence[str | Each]]
 
 
-class Declaration(Generic[R]):
+class Declaration[R]:
     """The arguments of ``db.table``. Errors: TypeError, ValueError."""
 
     _key_attributes: Sequence[str] = ()
@@ -337,7 +335,7 @@ class Declaration(Generic[R]):
                 "in a tuple"
             )
         try:
-            return tuple(map(self.records.part, columns, values))
+            return tuple(map(self.records.part, columns, values, strict=False))
         except TypeError as error:
             raise TypeError(f"table {self.layout.name!r}: {error}") from None
 
@@ -449,7 +447,7 @@ class Declaration(Generic[R]):
         """``decode`` for each row; in one pass if they need nothing but the decoder of their class."""
         kind = self._plain_kind
         if kind is None or self._head != b"{" or not rows or not b"{" <= min(rows) <= max(rows) < b"|":
-            return list(map(self.decode, keys, rows))
+            return list(map(self.decode, keys, rows, strict=False))
         records: list[R] = []
         try:
             records.extend(map(self.records.decode, rows))

@@ -31,8 +31,8 @@ def entries_of_all(index: StoredIndex, stem: bytes, keys: Iterable[bytes], colum
     for column, values in zip(index.columns, columns, strict=True):
         if column.each or (index.unique and None in values):
             raise ValueError("see Layout.entries")
-        made = map(add, made, packed_column(column, values))
-    return list(made if index.unique else map(add, made, keys))
+        made = map(add, made, packed_column(column, values), strict=False)
+    return list(made if index.unique else map(add, made, keys, strict=False))
 
 
 def have_entries(index: StoredIndex, stem: bytes, entries: list[tuple[bytes, bytes]], rows: list[Any]) -> bool:
@@ -44,7 +44,7 @@ def have_entries(index: StoredIndex, stem: bytes, entries: list[tuple[bytes, byt
             fields = [each if type(each) is kind else each[1] for each in fields]
         made = entries_of_all(index, stem, map(itemgetter(1), entries), [list(map(each, fields)) for each in getters])
         return made == list(map(itemgetter(0), entries))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

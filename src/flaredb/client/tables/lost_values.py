@@ -85,7 +85,7 @@ class LostValues:
 def _completed(value: Any, plain: Any) -> Any:
     """The JSON of a value, with the defaults that msgspec leaves out of nested records."""
     if isinstance(plain, list) and isinstance(value, list | tuple) and len(plain) == len(value):
-        return list(map(_completed, value, plain))
+        return list(map(_completed, value, plain, strict=False))
     if not isinstance(plain, dict):
         return plain
     if isinstance(value, dict):

@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import check_scan
-from flaredb.client.core.steps import Plan, T, Together
+from flaredb.client.core.steps import Plan, Together
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.reads import lists
 from flaredb.client.core.txn.reads.cursors import TxnCursor
@@ -119,13 +119,13 @@ class Merge:
             part.last = page[-1][0]
 
 
-def first_reads(operations: TxnOperations, plans: Sequence[Plan[T]]) -> Plan[list[T]]:
+def first_reads[T](operations: TxnOperations, plans: Sequence[Plan[T]]) -> Plan[list[T]]:
     """Like ``together``, for a snapshot that may lack its timestamp. Each read would fetch one."""
     yield from operations.open_snapshot()
     return (yield from together(operations, plans))
 
 
-def together(operations: TxnOperations, plans: Sequence[Plan[T]]) -> Plan[list[T]]:
+def together[T](operations: TxnOperations, plans: Sequence[Plan[T]]) -> Plan[list[T]]:
     """Run reads of one transaction in parallel. Errors: the first of theirs, after which no further one starts."""
     errors: list[Exception] = []
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -12,15 +12,13 @@ from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import RecordType, has_more
 from flaredb.client.tables.stored import Row
 
-R = TypeVar("R")
-
 NEW_WAY = (
     "declare version=2 and an upgrade in db.table() instead of rewrite(old=); that upgrade also gets the rows that the "
     "new class has written so far, and must tell them apart"
 )
 
 
-def converted(
+def converted[R](
     declared: Declaration[R], source: RecordType[Any], function: Callable[[Any], R], key: bytes, old: Row
 ) -> tuple[Row, R] | None:
     """The new row and record for a row of ``source``; None if it is new already. Errors: CodecError; TypeError."""

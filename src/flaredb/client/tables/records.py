@@ -9,7 +9,7 @@ from difflib import get_close_matches
 from enum import Flag
 from functools import cached_property
 from operator import attrgetter
-from typing import Any, Generic, TypeVar
+from typing import Any
 from uuid import UUID
 
 import msgspec
@@ -24,8 +24,6 @@ from flaredb.values.comparing import conversions, differences, warn_of
 from flaredb.values.declared import declared_type
 from flaredb.values.formats import encode_json, real_time, time_base, to_builtin
 from flaredb.values.models import is_model, model_of
-
-R = TypeVar("R")
 
 _ENCODE = msgspec.json.Encoder(enc_hook=to_builtin).encode
 _COLLECTIONS = (list, tuple, set, frozenset, dict)
@@ -63,7 +61,7 @@ class _Field:
     factory: Any
 
 
-class RecordType(Generic[R]):
+class RecordType[R]:
     """The records of a dataclass or Struct. ``record_type`` makes one."""
 
     decode: Callable[[bytes], R]
@@ -334,7 +332,7 @@ class RecordType(Generic[R]):
         return msgspec.json.decode(msgspec.json.encode(value, enc_hook=to_builtin))
 
 
-class _PydanticType(RecordType[R]):
+class _PydanticType[R](RecordType[R]):
     """Rows have the names of fields, not their aliases."""
 
     def __init__(self, kind: Any) -> None:
@@ -378,7 +376,7 @@ class _PydanticType(RecordType[R]):
         """``part`` would serialize a stored form again if it has the type of its field, as base64 has."""
         if not self._has_serializers or len(columns) != len(stored):
             return stored
-        return tuple(map(self._unserialized, columns, stored))
+        return tuple(map(self._unserialized, columns, stored, strict=False))
 
     def _unserialized(self, column: Column, stored: Any) -> Any:
         with suppress(Exception):  # a validator may raise anything
@@ -406,7 +404,7 @@ class _PydanticType(RecordType[R]):
         return to_jsonable_python(value, by_alias=False)
 
 
-def record_type(kind: type[R]) -> RecordType[R]:
+def record_type[R](kind: type[R]) -> RecordType[R]:
     """The translation for a class. Errors: TypeError."""
     if is_model(kind):
         return _PydanticType(kind)
@@ -450,4 +448,9 @@ def has_more(old: Any, seen: Any) -> bool:
     """True if ``old`` has a field, at any depth, that ``seen`` lacks."""
     if isinstance(old, dict) and isinstance(seen, dict):
         return any(name not in seen or has_more(value, seen[name]) for name, value in old.items())
-    return isinstance(old, list) and isinstance(seen, list) and len(old) == len(seen) and any(map(has_more, old, seen))
+    return (
+        isinstance(old, list)
+        and isinstance(seen, list)
+        and len(old) == len(seen)
+        and any(map(has_more, old, seen, strict=False))
+    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.tables.bounds import Bounds
@@ -24,13 +24,10 @@ from flaredb.client.views.sync_transaction import TypedSnapshot, TypedTransactio
 from flaredb.client.views.sync_watch import TypedWatch
 from flaredb.codecs import Codec
 
-R = TypeVar("R")
-Old = TypeVar("Old")
-
 OnProgress = Callable[[Progress], object]
 
 
-class Table(TableWrites[R]):
+class Table[R](TableWrites[R]):
     """Records with a primary key and indexes, from ``db.table``. Each call is a transaction, retried after conflicts.
 
     Writes maintain all indexes that are stored with the table, even those that this program does not declare.
@@ -161,7 +158,7 @@ class Table(TableWrites[R]):
         self, name: str, change: Callable[[R], R] = ..., *, batch: int = ..., progress: OnProgress | None = None
     ) -> int: ...
     @overload
-    def rewrite(
+    def rewrite[Old](
         self,
         name: str,
         change: Callable[[Old], R],

@@ -68,7 +68,7 @@ class StoredTable(Declaration[VersionedRow]):
 
     def parts(self, columns: tuple[Column, ...], values: tuple[Any, ...], *_arguments: Any, **_named: Any) -> Key:
         """For values as rows have them. Errors: TypeError."""
-        return tuple(map(Column.part, columns, values))
+        return tuple(map(Column.part, columns, values, strict=False))
 
     def _key_values(self, key: bytes) -> Key:
         return values_of(key)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import TimeoutError, WrongLoopError
 from flaredb.client.core.limits import Timeout
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.runtime.green_threads import new_reentrant_lock
 
@@ -38,7 +38,7 @@ class AsyncCallOrder:
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
-    async def read(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    async def read[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan that only reads."""
         plan = self._operations.admitted(plan, timeout)
         if self._owner is not None and self._owner is self._current_task():
@@ -53,7 +53,7 @@ class AsyncCallOrder:
             if not self._reads and self._reads_ended is not None:
                 self._reads_ended.set()
 
-    async def change(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    async def change[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan alone."""
         plan = self._operations.admitted(plan, timeout)
         if self._owner is not None and self._owner is self._current_task():
@@ -100,7 +100,7 @@ class SyncCallOrder:
         self._lock = new_reentrant_lock()
         self._is_running = False
 
-    def change(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    def change[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
         plan = self._operations.admitted(plan, timeout)
         timeout = self._acquire(timeout)

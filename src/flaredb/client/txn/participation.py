@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
@@ -27,11 +27,7 @@ class Participant(Protocol):
         """Write to ``txn``, or add conditions to its commit. A coroutine if the transaction is asyncio's."""
 
 
-Order = TypeVar("Order")
-P = TypeVar("P", bound=Participant)
-
-
-class Participation(Generic[Order]):
+class Participation[Order]:
     """A transaction as recipes see it. The commit checks their conditions at its timestamp, whatever the isolation."""
 
     __slots__ = ("_core", "_is_closed", "_participants", "_txn", "order")
@@ -44,7 +40,7 @@ class Participation(Generic[Order]):
         self._participants: dict[object, Participant] = {}
         self._is_closed = False
 
-    def add(self, name: object, participant: P) -> P:
+    def add[P: Participant](self, name: object, participant: P) -> P:
         """The participant of this name; the first one stays. Errors: ClosedError if the commit has begun."""
         found = self._participants.setdefault(name, participant)
         if self._is_closed:  # only now, so that a commit in another thread either finds it or is noticed

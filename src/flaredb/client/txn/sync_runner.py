@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.client.calls.sync_scan import Pending
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Plan
 
 
 class SyncRunner:
@@ -13,11 +13,11 @@ class SyncRunner:
 
     _core: Core
 
-    def _run(self, plan: Plan[T], timeout: Timeout = None) -> T:
+    def _run[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         """The plan keeps its own deadline. ``timeout`` repeats it for a caller whose plans run in another thread."""
         raise NotImplementedError
 
-    def _begin(self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
+    def _begin[T](self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         raise NotImplementedError
 
     def _fetch_events(self, plan: Plan[None], _timeout: Timeout) -> None:

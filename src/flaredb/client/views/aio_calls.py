@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import count, starmap, tee
 from operator import methodcaller
-from typing import Any, Literal, TypeVar, Unpack, overload
+from typing import Any, Literal, Unpack, overload
 
 from flaredb.client.calls.aio_paging import read_page
 from flaredb.client.calls.usage import checked_pairs, warns_of_lone_start
@@ -32,10 +32,6 @@ from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDict
 from flaredb.client.views.joining import client_of
 from flaredb.model.errors import TIMEOUT_SENTENCE
 
-K = TypeVar("K")
-V = TypeVar("V")
-T = TypeVar("T")
-
 Ttl = float | timedelta
 
 SWAPS_MAX = 3
@@ -45,7 +41,7 @@ SWAP_S_MIN = 0.5
 """A swap gets this long even if earlier attempts have used up the time, or its outcome would be unknown."""
 
 
-class TypedReads(AsyncTypedDictReads[K, V]):
+class TypedReads[K, V](AsyncTypedDictReads[K, V]):
     """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
 
     Errors: also CodecError, for a key or value that the codec does not understand.
@@ -63,7 +59,7 @@ class TypedReads(AsyncTypedDictReads[K, V]):
     @overload
     async def get(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | None: ...
     @overload
-    async def get(self, key: K, default: T, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | T: ...
+    async def get[T](self, key: K, default: T, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | T: ...
     async def get(self, key: K, default: Any = None, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> Any:
         """The value of a key; ``default`` if it has none."""
         name = self._coding.name(key)
@@ -209,7 +205,7 @@ class _Attempts:
         """True if the call is to go on by ``in_transaction``."""
         return self._is_database and self._lost >= SWAPS_MAX
 
-    def call(self, change: Callable[[T], T], old: T) -> T:
+    def call[T](self, change: Callable[[T], T], old: T) -> T:
         """Call the program's function."""
         began_s = now_s()
         new = change(old)
@@ -239,7 +235,7 @@ class _Attempts:
             error = carrier.args[0]
         raise error
 
-    async def in_transaction(self, view: Any, call: Callable[[TypedWrites[Any, Any]], Awaitable[T]]) -> T:
+    async def in_transaction[T](self, view: Any, call: Callable[[TypedWrites[Any, Any]], Awaitable[T]]) -> T:
         """Make the call by run_transaction, which cannot lose for ever to quicker writers as a swap can."""
         while True:
             with suppress(ConflictError, DeadlockError):
@@ -258,7 +254,7 @@ class _Attempts:
             )
 
 
-class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
+class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires.
 
     Errors: also CodecError, for a key or value that could not be read back.
@@ -346,7 +342,7 @@ class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     @overload
     async def pop(self, key: K, *, timeout: Timeout = None) -> V: ...
     @overload
-    async def pop(self, key: K, default: T, *, timeout: Timeout = None) -> V | T: ...
+    async def pop[T](self, key: K, default: T, *, timeout: Timeout = None) -> V | T: ...
     async def pop(self, key: K, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Like get_and_delete, but returns ``default`` for a missing key. Errors: KeyError if there is no default."""
         coding = self._coding.marking_none

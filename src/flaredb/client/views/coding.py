@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, TypedDict
 
 from flaredb.client.core.errors import CodecError, shown
 from flaredb.client.core.limits import Buffer, Timeout, as_bytes, overlap, prefix_end
@@ -20,8 +20,6 @@ from flaredb.values.errors import ChangedError
 if TYPE_CHECKING:
     from flaredb.client.core.txn.operations import TxnOperations
 
-K = TypeVar("K")
-V = TypeVar("V")
 
 STORED_NONE = object()
 
@@ -39,7 +37,7 @@ def given(raw: RawOptions, timeout: Timeout, **more: Any) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, slots=True)
-class TypedSwapResult(Generic[V]):
+class TypedSwapResult[V]:
     """Result of a view's compare_and_swap; true if it swapped."""
 
     swapped: bool
@@ -50,7 +48,7 @@ class TypedSwapResult(Generic[V]):
         return self.swapped
 
 
-class Coding(Generic[K, V]):
+class Coding[K, V]:
     """A codec below a prefix."""
 
     def __init__(self, codec: Codec[K, V], prefix: bytes = b"") -> None:

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, MutableMapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.mapping import StoredMapping
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class TypedDictReads(Generic[K, V]):
+class TypedDictReads[K, V]:
     """``view[key]``, ``key in view``, keys, values and items."""
 
     _calls: Any
@@ -50,7 +47,7 @@ class TypedDictReads(Generic[K, V]):
         return self.scan(prefix=prefix)
 
 
-class TypedDictWrites(Generic[K, V]):
+class TypedDictWrites[K, V]:
     """``view[key] = value`` and ``del view[key]``."""
 
     _calls: Any
@@ -68,7 +65,7 @@ class TypedDictWrites(Generic[K, V]):
         return StoredMapping(self)
 
 
-class AsyncTypedDictReads(Generic[K, V]):
+class AsyncTypedDictReads[K, V]:
     """keys, values and items. A view for asyncio has none of the syntax: its reads need ``await``."""
 
     def scan(self, *args: Any, **named: Any) -> AsyncIterator[Any]:
@@ -88,5 +85,5 @@ class AsyncTypedDictReads(Generic[K, V]):
         return self.scan(prefix=prefix)
 
 
-class AsyncTypedDictWrites(Generic[K, V]):
+class AsyncTypedDictWrites[K, V]:
     """See AsyncTypedDictReads."""

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from flaredb.client.views.coding import Coding
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class TypedEvent(Generic[K, V]):
+class TypedEvent[K, V]:
     """One change of one key of a view."""
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
@@ -53,7 +50,7 @@ class TypedEvent(Generic[K, V]):
         return f"TypedEvent(key={self.key!r}, {change})"
 
 
-class TypedCommitted(Generic[K, V]):
+class TypedCommitted[K, V]:
     """The changes that one transaction has made in a view."""
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from flaredb.client.core.results import REQUIRED
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class StoredMapping(MutableMapping[K, V]):
+class StoredMapping[K, V](MutableMapping[K, V]):
     """The pairs of a database, transaction or view, by its ``mapping()``, in the order of the keys. It caches nothing.
 
     On a database each method is atomic, and an iteration shows one moment. ``len`` counts all keys.
@@ -31,10 +28,10 @@ class StoredMapping(MutableMapping[K, V]):
         return key in self._view
 
     def __iter__(self) -> Iterator[K]:
-        return iter(self._view)
+        return cast("Iterator[K]", iter(self._view))
 
     def __reversed__(self) -> Iterator[K]:
-        return iter(self._view.scan(keys_only=True, reverse=True))
+        return cast("Iterator[K]", iter(self._view.scan(keys_only=True, reverse=True)))
 
     def __len__(self) -> int:
         return int(self._view.count())
@@ -83,18 +80,18 @@ class StoredMapping(MutableMapping[K, V]):
         self._view.delete_range(everything=True)
 
 
-class _Items(ItemsView[K, V]):
+class _Items[K, V](ItemsView[K, V]):
     _mapping: StoredMapping[K, V]
 
     def __iter__(self) -> Iterator[tuple[K, V]]:
-        return iter(self._mapping._view.items())
+        return cast("Iterator[tuple[K, V]]", iter(self._mapping._view.items()))
 
 
-class _Values(ValuesView[V]):
+class _Values[V](ValuesView[V]):
     _mapping: StoredMapping[Any, V]
 
     def __iter__(self) -> Iterator[V]:
-        return iter(self._mapping._view.values())
+        return cast("Iterator[V]", iter(self._mapping._view.values()))
 
     def __contains__(self, value: object) -> bool:
         return any(found == value for found in self)

@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import count, starmap, tee
 from operator import methodcaller
-from typing import Any, Literal, TypeVar, Unpack, overload
+from typing import Any, Literal, Unpack, overload
 
 from flaredb.client.calls.sync_paging import read_page
 from flaredb.client.calls.usage import checked_pairs, warns_of_lone_start
@@ -32,10 +32,6 @@ from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
 from flaredb.client.views.joining import client_of
 from flaredb.model.errors import TIMEOUT_SENTENCE
 
-K = TypeVar("K")
-V = TypeVar("V")
-T = TypeVar("T")
-
 Ttl = float | timedelta
 
 SWAPS_MAX = 3
@@ -45,7 +41,7 @@ SWAP_S_MIN = 0.5
 """A swap gets this long even if earlier attempts have used up the time, or its outcome would be unknown."""
 
 
-class TypedReads(TypedDictReads[K, V]):
+class TypedReads[K, V](TypedDictReads[K, V]):
     """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
 
     Errors: also CodecError, for a key or value that the codec does not understand.
@@ -63,7 +59,7 @@ class TypedReads(TypedDictReads[K, V]):
     @overload
     def get(self, key: K, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | None: ...
     @overload
-    def get(self, key: K, default: T, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | T: ...
+    def get[T](self, key: K, default: T, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> V | T: ...
     def get(self, key: K, default: Any = None, *, timeout: Timeout = None, **raw: Unpack[RawOptions]) -> Any:
         """The value of a key; ``default`` if it has none."""
         name = self._coding.name(key)
@@ -207,7 +203,7 @@ class _Attempts:
         """True if the call is to go on by ``in_transaction``."""
         return self._is_database and self._lost >= SWAPS_MAX
 
-    def call(self, change: Callable[[T], T], old: T) -> T:
+    def call[T](self, change: Callable[[T], T], old: T) -> T:
         """Call the program's function."""
         began_s = now_s()
         new = change(old)
@@ -237,7 +233,7 @@ class _Attempts:
             error = carrier.args[0]
         raise error
 
-    def in_transaction(self, view: Any, call: Callable[[TypedWrites[Any, Any]], T]) -> T:
+    def in_transaction[T](self, view: Any, call: Callable[[TypedWrites[Any, Any]], T]) -> T:
         """Make the call by run_transaction, which cannot lose for ever to quicker writers as a swap can."""
         while True:
             with suppress(ConflictError, DeadlockError):
@@ -256,7 +252,7 @@ class _Attempts:
             )
 
 
-class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
+class TypedWrites[K, V](TypedReads[K, V], TypedDictWrites[K, V]):
     """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires.
 
     Errors: also CodecError, for a key or value that could not be read back.
@@ -344,7 +340,7 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
     @overload
     def pop(self, key: K, *, timeout: Timeout = None) -> V: ...
     @overload
-    def pop(self, key: K, default: T, *, timeout: Timeout = None) -> V | T: ...
+    def pop[T](self, key: K, default: T, *, timeout: Timeout = None) -> V | T: ...
     def pop(self, key: K, default: Any = REQUIRED, *, timeout: Timeout = None) -> Any:
         """Like get_and_delete, but returns ``default`` for a missing key. Errors: KeyError if there is no default."""
         coding = self._coding.marking_none

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from flaredb.client.views.sync_calls import Ttl, TypedReads, TypedWrites
 from flaredb.lazy_types import lazy_types
@@ -20,11 +20,8 @@ else:
     [SyncCallOrder] = lazy_types("flaredb.client.txn.call_order", "SyncCallOrder")
     [Participation] = lazy_types("flaredb.client.txn.participation", "Participation")
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class TypedSnapshot(TypedReads[K, V]):
+class TypedSnapshot[K, V](TypedReads[K, V]):
     """A snapshot as a view sees it, from ``view.snapshot()`` or ``view.within(snapshot)``."""
 
     _calls: Snapshot
@@ -61,7 +58,7 @@ class TypedSnapshot(TypedReads[K, V]):
         self._calls.__exit__(kind, error, at)
 
 
-class TypedUnchecked(TypedReads[K, V]):
+class TypedUnchecked[K, V](TypedReads[K, V]):
     """The unchecked reads of a transaction as a view sees them. Other views and tables join them with ``within``."""
 
     _calls: UncheckedReads
@@ -72,7 +69,7 @@ class TypedUnchecked(TypedReads[K, V]):
         return self._calls
 
 
-class TypedTransaction(TypedWrites[K, V]):
+class TypedTransaction[K, V](TypedWrites[K, V]):
     """A transaction as a view sees it, from ``view.transaction()`` or ``view.within(txn)``.
 
     ``commit``, ``rollback`` and ``with`` end the whole transaction, with the writes of all views that have joined it.

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
@@ -33,15 +33,8 @@ else:
         "flaredb.client.txn.sync_transaction", "Snapshot", "Transaction", "UncheckedReads"
     )
 
-K = TypeVar("K")
-V = TypeVar("V")
-InnerK = TypeVar("InnerK")
-InnerV = TypeVar("InnerV")
-R = TypeVar("R")
-T = TypeVar("T")
 
-
-class View(TypedWrites[K, V]):
+class View[K, V](TypedWrites[K, V]):
     """What ``db.view(prefix, codec)`` returns: the keys under a prefix as type K, and their values as type V.
 
     It has all calls of ``db``, with their guarantees and errors; reads also raise CodecError for what the codec does
@@ -83,7 +76,7 @@ class View(TypedWrites[K, V]):
     @overload
     def view(self, prefix: Buffer | str, codec: Literal["json", "msgpack"]) -> View[str, Any]: ...
     @overload
-    def view(self, prefix: Buffer | str, codec: Codec[InnerK, InnerV]) -> View[InnerK, InnerV]: ...
+    def view[InnerK, InnerV](self, prefix: Buffer | str, codec: Codec[InnerK, InnerV]) -> View[InnerK, InnerV]: ...
     def view(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None = None) -> View[Any, Any]:
         """A nested view, whose ``prefix`` is appended to this view's. Without ``codec``, it uses this view's."""
         return View(self.raw, self._coding.below(prefix, codec))
@@ -120,7 +113,7 @@ class View(TypedWrites[K, V]):
         watch = self._calls.watch(low, high, after=after, old_values=old_values, timeout=timeout)
         return TypedWatch(watch, self._coding, after)
 
-    def table(
+    def table[R](
         self,
         name: str,
         record: type[R],
@@ -159,7 +152,7 @@ class View(TypedWrites[K, V]):
         txn = self._database("transactions").transaction(pessimistic=pessimistic, isolation=isolation, timeout=timeout)
         return TypedTransaction(txn, self._coding)
 
-    def run_transaction(
+    def run_transaction[T](
         self,
         work: Callable[[TypedTransaction[K, V]], T],
         *,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, overload
 
 from flaredb.lazy_types import lazy_types
 
@@ -16,9 +16,6 @@ else:
     [View] = lazy_types("flaredb.client.views.sync_view", "View")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 
 class Viewing:
     """What clients and databases have in order to make views."""
@@ -30,7 +27,7 @@ class Viewing:
     @overload
     def view(self, prefix: Buffer | str, codec: Literal["json", "msgpack"]) -> View[str, Any]: ...
     @overload
-    def view(self, prefix: Buffer | str, codec: Codec[K, V]) -> View[K, V]: ...
+    def view[K, V](self, prefix: Buffer | str, codec: Codec[K, V]) -> View[K, V]: ...
     def view(self, prefix: Buffer | str, codec: Name | Codec[Any, Any] | None = None) -> View[Any, Any]:
         """A view of the keys that start with ``prefix`` (bytes, or text as UTF-8). Does no I/O.
 

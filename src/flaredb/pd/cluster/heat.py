@@ -198,7 +198,10 @@ class Heat:
         ranges = self._ranges
         at = min(range(len(ranges) - 1), key=lambda index: ranges[index].keys + ranges[index + 1].keys)
         left, right = ranges[at : at + 2]
-        rings = tuple(array("f", map(add, one, other)) for one, other in zip(left.minutes, right.minutes, strict=True))
+        rings = tuple(
+            array("f", map(add, one, other, strict=False))
+            for one, other in zip(left.minutes, right.minutes, strict=True)
+        )
         ranges[at : at + 2] = [_Range(left.start, rings, left.keys + right.keys)]
 
 

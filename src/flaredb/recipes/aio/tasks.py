@@ -6,12 +6,10 @@ import asyncio
 import contextlib
 from asyncio import Event as Event
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from flaredb.client.database.aio_database import Database
 from flaredb.client.raw.aio_calls import AsyncCalls
-
-T = TypeVar("T")
 
 Db = Database | AsyncCalls
 
@@ -36,7 +34,7 @@ async def is_set_within(event: Event, timeout: float | None) -> bool:
     return event.is_set()
 
 
-async def whole(work: Coroutine[Any, Any, T]) -> T:
+async def whole[T](work: Coroutine[Any, Any, T]) -> T:
     """Run ``work`` to its end even if the caller is cancelled meanwhile; only then the cancellation is raised.
 
     A write whose caller is cancelled may still be applied, and later than what the caller does to undo it.

@@ -68,7 +68,7 @@ class BackupSession:
         self._holds = False
         self._held_since_s = 0.0
 
-    async def serve(self, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    async def serve(self, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
         """Answer the requests in order."""
         try:
             async for data in requests:

@@ -21,7 +21,7 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.stream import Stream
 
 UnaryCoroutine = Callable[[Any, Stream], Awaitable[Any]]
-StreamCoroutine = Callable[[AsyncIterator[Any], Stream], AsyncGenerator[Any, None]]
+StreamCoroutine = Callable[[AsyncIterator[Any], Stream], AsyncGenerator[Any]]
 
 REQUESTS_WAITING_MAX = 64
 """Requests of a stream that may wait for its coroutine; beyond it the client gets no more window."""

@@ -254,7 +254,7 @@ class BufferedHandler(logging.Handler):
                     return
             renamed, self._stream = self._stream, _open(self._file)
             renamed.close()
-        except (OSError, ConfigError):
+        except OSError, ConfigError:
             return  # go on in the file that is open, and try again with the next line
 
     def _write(self, lines: list[str], dropped: int) -> None:

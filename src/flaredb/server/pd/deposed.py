@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from flaredb.server.pd.loop import PdLoop
     from flaredb.wire.pd_members import MemberRecord
 
-T = TypeVar("T")
 
 POLL_SECONDS = 0.1
 
@@ -19,7 +18,7 @@ class Deposed(Exception):
     """Another member leads, and the one that was asked has not answered."""
 
 
-async def unless_deposed(loop: PdLoop, leader: MemberRecord, answer: Awaitable[T], grace_s: float = 0.0) -> T:
+async def unless_deposed[T](loop: PdLoop, leader: MemberRecord, answer: Awaitable[T], grace_s: float = 0.0) -> T:
     """Await ``answer`` from ``leader``. Errors: Deposed once another member has been leading for ``grace_s``."""
     waiting = asyncio.ensure_future(answer)
     try:

@@ -141,9 +141,7 @@ class Forwarding:
         assert route.serve is not None
         return route.serve(stream)
 
-    async def _pass_on_stream(
-        self, path: str, requests: AsyncIterator[bytes], stream: Stream
-    ) -> AsyncGenerator[bytes, None]:
+    async def _pass_on_stream(self, path: str, requests: AsyncIterator[bytes], stream: Stream) -> AsyncGenerator[bytes]:
         """Refuse the stream once there is a leader that the client can find. Pass it on if the client wants that."""
         leader = await self._loop.wait_for_leader(LEADER_WAIT_SECONDS)
         names = {name for name, _ in stream.head.metadata}

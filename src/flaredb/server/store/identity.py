@@ -32,7 +32,7 @@ async def find_pd(client: PdClient, engine: Engine, ident: tuple[ClusterId, Stor
     try:
         async with asyncio.timeout(PD_TIMEOUT_SECONDS):
             await client.connect(PD_WAIT_MS)
-    except (PdUnavailable, TimeoutError):
+    except PdUnavailable, TimeoutError:
         log_event(log, logging.WARNING, "PD does not answer: serving with what is on disk", store_id=ident[1])
         return False
     except PdClusterMismatch as error:

@@ -63,7 +63,7 @@ class StoreAddresses:
             if known is None:
                 raise PdUnavailable(f"the address of store {store_id} is not known: PD does not answer") from error
             return known.address
-        except (PdRefused, PdStoreTombstone):
+        except PdRefused, PdStoreTombstone:
             self._forget(store_id)
             raise
         if store.state is StoreState.TOMBSTONE or store.node_state is NodeState.REMOVED:

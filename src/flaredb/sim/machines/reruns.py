@@ -9,7 +9,7 @@ from types import coroutine
 from typing import Any
 
 from flaredb.client.core.limits import Timeout
-from flaredb.client.core.steps import Plan, T
+from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.single_calls import Call
 from flaredb.client.runtime.plan_driver import closed_error
@@ -26,16 +26,16 @@ class _Client(AsyncRunner):
     def _current_task(self) -> object:
         return self
 
-    async def _run(self, plan: Plan[T], _timeout: Timeout = None) -> T:
+    async def _run[T](self, plan: Plan[T], _timeout: Timeout = None) -> T:
         return await _outcome_of(plan)
 
 
 @coroutine
-def _outcome_of(plan: Plan[T]) -> Generator[Plan[T], T, T]:
+def _outcome_of[T](plan: Plan[T]) -> Generator[Plan[T], T, T]:
     return (yield plan)
 
 
-def run_transaction(core: TxnCore, work: Call[T], is_pessimistic: bool, is_serializable: bool) -> Plan[T]:
+def run_transaction[T](core: TxnCore, work: Call[T], is_pessimistic: bool, is_serializable: bool) -> Plan[T]:
     """As ``db.run_transaction``, with the timeout of a call. ``work`` makes the plan of each run."""
     client, context, timeout = _Client(core), Context(), core.options.timeout_ms / 1000
     running = run(client, lambda txn: client._run(work(txn._operations)), is_pessimistic, timeout, is_serializable)

@@ -282,7 +282,8 @@ class RestartGate(Scenario):
         self._faulty.update(*ends)
         if cluster.options.machines > 2 and rng.random() < 0.7:
             self._keep_leaders_off(*(node for node in cluster.stores if node.name in self._faulty))
-        directions = [*product(*ends), *(product(*ends[::-1]) if rng.random() < 0.6 else ())]
+        near, far = ends
+        directions = [*product(near, far), *(product(far, near) if rng.random() < 0.6 else ())]
         cluster.network.mtus |= dict.fromkeys(directions, rng.choice(MTUS))
         return cluster.network.mtus.clear
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.errors import ClientError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.core.retry import Core
-from flaredb.client.core.steps import Plan, Query, T, Wait
+from flaredb.client.core.steps import Plan, Query, Wait
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.signed_timestamps import sign
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -92,5 +92,5 @@ class FastClock:
     def _now(self) -> Plan[int]:
         return self._core.timestamp(self._core.now_ms() + CALL_MS)
 
-    def _ask(self, key: bytes, command: Query[T]) -> Plan[T]:
+    def _ask[T](self, key: bytes, command: Query[T]) -> Plan[T]:
         return ask(self._core, key, command, self._core.now_ms() + CALL_MS)

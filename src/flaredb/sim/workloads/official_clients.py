@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.steps import Plan, Query, T
+from flaredb.client.core.steps import Plan, Query
 from flaredb.client.core.txn.cluster.regions import ask_region
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.region import Region
@@ -65,6 +65,6 @@ def _resolve_regions(core: TxnCore, locks: list[LockInfo], commit_ts: int, deadl
         yield from ask(core, lock.key, ResolveLock({lock.start_ts: commit_ts}), deadline_ms)
 
 
-def ask(core: TxnCore, key: bytes, command: Query[T], deadline_ms: int) -> Plan[T]:
+def ask[T](core: TxnCore, key: bytes, command: Query[T], deadline_ms: int) -> Plan[T]:
     """Send a command to the region of ``key``."""
     return ask_region(core, [(key,)], lambda: command, deadline_ms)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from flaredb import aio
 from flaredb.client.core.errors import ClientError
@@ -21,7 +21,6 @@ from flaredb.sim.world import SECOND, Violation
 if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster
 
-T = TypeVar("T")
 
 KEYS = ACCOUNTS = 400
 HOT_KEY = b"k500/hot"
@@ -77,7 +76,7 @@ class Worker(Process):
         async with db:
             await asyncio.Event().wait()
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Begin a task in this process. Its error ends the run."""
         loop = self.loop
 
@@ -158,7 +157,7 @@ class Worker(Process):
             await self._limiter.allow(f"user {self._rng.randrange(KEYS)}")
 
 
-def _charged(compare: Callable[..., T]) -> Callable[..., T]:
+def _charged[T](compare: Callable[..., T]) -> Callable[..., T]:
     def charged(*arguments: Any) -> T:
         loop = running_loop()
         loop.spend(loop.process.costs.comparison)
@@ -192,7 +191,7 @@ class Service:
             worker.start()
             self.finish([worker.spawn(warm_up(worker))], "a new client's first calls")
 
-    def finish(self, tasks: Sequence[asyncio.Task[T]], what: str) -> list[T]:
+    def finish[T](self, tasks: Sequence[asyncio.Task[T]], what: str) -> list[T]:
         """Run until the tasks have ended. Errors: Violation."""
         left = list(tasks)
 

@@ -134,7 +134,7 @@ def depends_on_time(write: object, may_have_expiring: bool) -> bool:
 
 def prolonged(operations: list[Operation], doubt_ms: int) -> list[Operation]:
     """The operations with each time to live counted from the latest time that it may be."""
-    return [(*one[:-1], min(_ttl_ms(one) + doubt_ms, TTL_MS_MAX)) if _ttl_ms(one) else one for one in operations]
+    return [(*one[:-1], min(_ttl_ms(one) + doubt_ms, TTL_MS_MAX)) if _ttl_ms(one) else one for one in operations]  # type: ignore[misc]
 
 
 def _ttl_ms(operation: Operation) -> int:

@@ -57,7 +57,7 @@ class Cleanup(Job):
     def _has_far_rows(self, store: StoreState) -> bool:
         try:
             return any(list(self._view.scan(CF_META, *part, limit=1)) for part in _far_parts(store))
-        except (TooManyDeleted, BadBlock):
+        except TooManyDeleted, BadBlock:
             return True
 
     def run_slice(self, store: StoreState) -> Work:

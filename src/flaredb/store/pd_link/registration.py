@@ -7,7 +7,6 @@ stores have registered. Without a layout the first store creates one region for 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from flaredb.engine.base import Engine
 from flaredb.model.cluster import StoreMeta
@@ -18,15 +17,13 @@ from flaredb.store.messages import Note
 from flaredb.store.pd_link.ports import Driver, Pd
 from flaredb.store.replicas.bootstrap import write_store_ident
 
-T = TypeVar("T")
-
 RETRY_DELAY_MS_MIN = 100
 RETRY_DELAY_MS_MAX = 2_000
 POLL_DELAY_MS = 100
 """Time between two requests while the region list is empty. PD may also delay each response by up to a second."""
 
 
-async def retried(driver: Driver, what: str, attempt: Callable[[], Awaitable[T]]) -> T:
+async def retried[T](driver: Driver, what: str, attempt: Callable[[], Awaitable[T]]) -> T:
     """Repeat ``attempt`` with growing delays until it raises no PdError. Each new kind of failure is logged."""
     outage = driver.outage(what)
     delay_ms = RETRY_DELAY_MS_MIN

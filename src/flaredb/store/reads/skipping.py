@@ -142,7 +142,7 @@ class SkippingView(RangesView):
             return None
         try:
             found = self._engine.scan_each(_LATEST, ranges, reverse, limit, TRACES_MAX)
-        except (TooManyDeleted, BadBlock):  # perhaps between the ranges
+        except TooManyDeleted, BadBlock:  # perhaps between the ranges
             return None
         return None if limit >= GONE_MIN and any(self._is_sparse(rows, rows) for rows in found) else found
 
@@ -226,7 +226,7 @@ class SkippingView(RangesView):
             else:
                 return None
             rows = list(islice(iterator, limit))
-        except (TooManyDeleted, BadBlock):  # perhaps among rows that it has read ahead
+        except TooManyDeleted, BadBlock:  # perhaps among rows that it has read ahead
             return None
         if len(rows) == limit > 0:
             self._open = (low, rows[-1][0], True) if reverse else (rows[-1][0] + b"\x00", high, False), iterator

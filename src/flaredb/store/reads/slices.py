@@ -196,7 +196,7 @@ class ReadJob:
                     view.keep(*encoded_bounds(*scanned, bounds))
                 yield
 
-    def _scan(self, scan: Scan) -> Generator[None, None, None]:
+    def _scan(self, scan: Scan) -> Generator[None]:
         start, end = clip(self.region, scan.start, scan.end)
         engine_view, found, row_bytes, unread_bytes = self.engine_view, self.rows, self.row_bytes, -1
         if self._empty_ranges and engine_view.reader is self._engine:
@@ -231,7 +231,7 @@ class ReadJob:
         """
         return len(self.engine_view.get(DATA_CFS[scan.cf], key) or b"") if scan.keys_only else 0
 
-    def _scan_live(self, scan: Scan, start: bytes, end: bytes) -> Generator[None, None, None]:
+    def _scan_live(self, scan: Scan, start: bytes, end: bytes) -> Generator[None]:
         """Read up to ``scan.limit`` rows that have not expired."""
         left, wanted = scan.limit, scan.limit
         page: Rows = []
@@ -271,7 +271,7 @@ class ReadJob:
         self.size_bytes += sum([len(key) + len(value) for key, value in live])
         return len(live)
 
-    def _batch_get(self, command: BatchGet) -> Generator[None, None, None]:
+    def _batch_get(self, command: BatchGet) -> Generator[None]:
         cf, keys = DATA_CFS[command.cf], command.keys
         at, count = 0, 1
         while at < len(keys):

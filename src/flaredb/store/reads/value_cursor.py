@@ -37,6 +37,6 @@ class ValueCursor:
                 self._credit -= 1 + len(value) // ROW_BYTES
                 if found > key or self._credit < 0:
                     break
-        except (TooManyDeleted, BadBlock):  # perhaps among rows that the scan does not need
+        except TooManyDeleted, BadBlock:  # perhaps among rows that the scan does not need
             pass
         return None

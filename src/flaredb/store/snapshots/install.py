@@ -131,7 +131,7 @@ def _has_rows(engine: Engine, region: Region) -> bool:
         return any(
             list(engine.scan(cf, start, end, limit=1, keys_only=True, deleted_max=DELETED_MAX)) for cf in DATA_CFS
         )
-    except (TooManyDeleted, BadBlock):
+    except TooManyDeleted, BadBlock:
         return True
 
 

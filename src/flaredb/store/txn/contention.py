@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from flaredb.model.contention import KEY_BYTES_MAX, OTHER_KEYS, KeyContention, TopKeys, ranked
 from flaredb.txn.answers import ConflictReason, Locked, LockInfo, TxnStatusAnswer, WriteConflict
 from flaredb.txn.commands import MAX_TS, ConditionalWrite
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 MINUTES = 5
 WAITS_MAX = 4_096
@@ -120,7 +117,7 @@ class Contention:
         return client if locker_ts == start_ts else self.holders.get(start_ts, (b"", ""))[1]
 
 
-def _remember(recent: OrderedDict[K, V], key: K, value: V, most: int) -> None:
+def _remember[K, V](recent: OrderedDict[K, V], key: K, value: V, most: int) -> None:
     recent[key] = value
     recent.move_to_end(key)
     if len(recent) > most:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
-from typing import TypeVar
 
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import encode_memcomparable
@@ -25,8 +24,6 @@ from flaredb.wire.peers.messages import (
     WaitsBegun,
     WaitsEnded,
 )
-
-_M = TypeVar("_M", bound=ExtraMessage)
 
 
 def wait_begins(store: StoreState, wait: Wait) -> None:
@@ -49,7 +46,7 @@ def waits_ended(store: StoreState, txns: RegionTxns) -> None:
             _tell(store, WaitsEnded(store.store_id, detector, ended), on_waits_ended)
 
 
-def _tell(store: StoreState, message: _M, handle: Callable[[StoreState, _M], None]) -> None:
+def _tell[M: ExtraMessage](store: StoreState, message: M, handle: Callable[[StoreState, M], None]) -> None:
     """Send a message, or handle it at once if it is for this store."""
     if message.to_store == store.store_id:
         handle(store, message)

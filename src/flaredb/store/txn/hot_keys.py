@@ -49,7 +49,7 @@ def decide_successors(
         view = with_spans(MeteredView(after, budget, pending), pending.spans)
         try:
             decision = decide(command, view, times.max_ts, times.safe_point)
-        except (NoRoom, BadBlock):
+        except NoRoom, BadBlock:
             return
         if not decision.blocks_reads_from or decision.required_ts > times.issued_ts:
             return

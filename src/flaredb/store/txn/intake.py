@@ -48,7 +48,7 @@ def _choose_entry(store: StoreState, peer: Peer, write: ConditionalWrite, latche
     try:
         view = with_spans(rows_for_conditions(store, write.start_ts, peer.spans), peer.spans)
         return with_first_entry(write, view, newest_ts, latched)
-    except (TooManyDeleted, BadBlock):  # the client's own scan has that dealt with
+    except TooManyDeleted, BadBlock:  # the client's own scan has that dealt with
         return write
 
 

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
-
-
-class RangeIndex(Generic[T]):
+class RangeIndex[T]:
     """A value for each range. Most ranges are a prefix or a single key. These are found by their start, so that
     thousands of them cost a change no more than one.
     """

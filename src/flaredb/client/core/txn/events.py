@@ -93,7 +93,7 @@ def position_of(after: object) -> tuple[int, Position]:
         form, cluster_id, position = _decode(from_text(after.partition(".")[0]))  # see TypedWatch.revision
         if form == _FORM:
             return cluster_id, position
-    except (ValueError, msgspec.MsgspecError):
+    except ValueError, msgspec.MsgspecError:
         pass
     raise ValueError(
         f"{after[:60]!r} is not a revision of a database's watch; take it from event.revision or watch.revision. "

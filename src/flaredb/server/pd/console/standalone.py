@@ -142,7 +142,7 @@ async def _ask_pd(pd: Pd, path: str, query: str) -> web.Response:
             try:
                 async with session.get(url, ssl=pd.tls.client_context() or True, allow_redirects=False) as answer:
                     body = await answer.read()
-            except (aiohttp.ClientError, TimeoutError):
+            except aiohttp.ClientError, TimeoutError:
                 continue
             last = web.Response(status=answer.status, body=body, content_type=answer.content_type, headers=PRIVATE)
             if answer.status != 503:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from aiohttp import web
@@ -30,8 +30,6 @@ _STATUS = {
 SLICE = 32
 """Items of a list that are encoded in one round of the event loop."""
 
-_T = TypeVar("_T")
-
 
 def json_answer(value: Any) -> web.Response:
     """Respond 200 with a value as JSON."""
@@ -39,14 +37,14 @@ def json_answer(value: Any) -> web.Response:
     return web.Response(text=f"{text}\n", content_type="application/json")
 
 
-async def json_list(
-    name: str, items: Sequence[_T], shape: Callable[[_T], Any], *, is_indented: bool = True
+async def json_list[T](
+    name: str, items: Sequence[T], shape: Callable[[T], Any], *, is_indented: bool = True
 ) -> web.Response:
     """Respond with a count and a list. A long one is encoded in slices, so that it delays no other calls."""
     if len(items) <= SLICE:
         return json_answer({"count": len(items), name: [*map(shape, items)]})
 
-    def encode(item: _T) -> bytes:
+    def encode(item: T) -> bytes:
         if is_indented:
             return msgspec.json.format(json.dumps(shape(item)).encode()).replace(b"\n", b"\n    ")
         return msgspec.json.format(msgspec.json.encode(shape(item)), indent=0)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable
 from contextvars import ContextVar
 
 from flaredb.client.core.errors import ConflictError, DeadlockError, TimeoutError
-from flaredb.client.core.steps import Admit, GivenUp, Plan, T
+from flaredb.client.core.steps import Admit, GivenUp, Plan
 from flaredb.client.core.txn.admission.kinds import callers, functions_in
 from flaredb.client.core.txn.admission.line import Permit
 from flaredb.client.core.txn.shared.txn_core import TxnCore
@@ -81,7 +81,7 @@ def note_interruption(permit: Permit | None, raised: type[BaseException]) -> Non
         permit.is_given_up = lambda: True
 
 
-def admit_call(core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
+def admit_call[T](core: TxnCore, kind: Hashable, plan: Plan[T], due_ms: int, key: bytes | None = None) -> Plan[T]:
     """The plan of a single call, behind its admission. Its refusal names the ``key``."""
     if not core.overload.admits_until_ms or (permit := new_permit(core, kind)) is None:
         return plan
@@ -99,7 +99,7 @@ def await_admission(permit: Permit, due_ms: int) -> Plan[Callable[[], Exception]
     return outcome if callable(outcome) else None
 
 
-def admit_part(core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: TxnState | None = None) -> Plan[T]:
+def admit_part[T](core: TxnCore, permit: Permit, plan: Plan[T], due_ms: int, txn: TxnState | None = None) -> Plan[T]:
     """Run a call's only plan, or one of a transaction's. The first one waits. Errors: also TimeoutError, BusyError."""
     since_ms = core.now_ms()
     if callable(outcome := (yield Admit(permit, due_ms))):

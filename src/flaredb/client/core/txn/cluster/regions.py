@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from flaredb.client.core.batches import REGIONS_ASKED_FOR, cut, run_each
 from flaredb.client.core.history import History
 from flaredb.client.core.retry import AnswerTooLarge, Moved
-from flaredb.client.core.steps import Plan, Query, T, Together
+from flaredb.client.core.steps import Plan, Query, Together
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.core.txn.state.key_ranges import Range
 from flaredb.model.region import Region
@@ -16,7 +16,7 @@ Items = Sequence[tuple[bytes, ...]]
 """Tuples whose first element is the key, in ascending order."""
 
 
-def run_by_region(core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], deadline_ms: int) -> Plan[list[T]]:
+def run_by_region[T](core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], deadline_ms: int) -> Plan[list[T]]:
     """Run a plan for each region's part of ``items``, in parallel. Pre: items are in ascending order and not empty.
 
     ``run`` is called again for smaller parts if its plan raises Moved. Result: the plans' results.
@@ -26,7 +26,7 @@ def run_by_region(core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], 
     return (yield from run_parts(core, parts, run, deadline_ms))
 
 
-def run_parts(
+def run_parts[T](
     core: TxnCore, parts: Sequence[Items], run: Callable[[Items], Plan[T]], deadline_ms: int
 ) -> Plan[list[T]]:
     """Like run_by_region, for items that are already cut."""
@@ -38,7 +38,7 @@ def run_parts(
     return results
 
 
-def _run_part(core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], deadline_ms: int) -> Plan[list[T]]:
+def _run_part[T](core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], deadline_ms: int) -> Plan[list[T]]:
     try:
         return [(yield from run(items))]
     except Moved:
@@ -50,7 +50,7 @@ def _run_part(core: TxnCore, items: Items, run: Callable[[Items], Plan[T]], dead
         return (yield from run_parts(core, [items[:middle], items[middle:]], run, deadline_ms))
 
 
-def ask_region(
+def ask_region[T](
     core: TxnCore,
     items: Items,
     make: Callable[[], Query[T]],
@@ -91,7 +91,7 @@ def cut_range(core: TxnCore, low: bytes, high: bytes, deadline_ms: int, parts_ma
     return parts
 
 
-def ask_first_region(
+def ask_first_region[T](
     core: TxnCore, part: Range, make: Callable[[bytes, bytes], Query[T]], deadline_ms: int
 ) -> Plan[tuple[T, bytes]]:
     """Send a command for a range as far as its first region goes. Result: the answer, and the end of that part."""

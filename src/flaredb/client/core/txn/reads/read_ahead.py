@@ -196,7 +196,7 @@ class ReadAhead:
                 extended=due.follows_progress,
                 fits=lambda _: not (scan.is_dropped or scan.finished or core.now_ms() < core.small_pages_until_ms),
             )
-        except (AnswerTooLarge, Moved):
+        except AnswerTooLarge, Moved:
             return
         except ClientError as error:
             segment.error = error

@@ -5,10 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from typing import Generic
 
 from flaredb.client.core.scans import BEYOND_ALL_KEYS
-from flaredb.client.core.steps import T
 
 Range = tuple[bytes, bytes]
 
@@ -92,7 +90,7 @@ class WriteSet:
                 yield keys[at]
 
 
-class WriteIndex(Generic[T]):
+class WriteIndex[T]:
     """Writes by their keys. It only grows, so a transaction can keep it, and threads can share it without a lock."""
 
     def __init__(self) -> None:
@@ -120,7 +118,7 @@ class WriteIndex(Generic[T]):
                 yield write, shared
 
 
-class PendingWrites(Generic[T]):
+class PendingWrites[T]:
     """The abandoned writes that can still land. Their index is rebuilt when most of its entries have ended."""
 
     def __init__(self) -> None:

@@ -52,7 +52,7 @@ class TablePage:
             stem, columns = self.layout.entries_of(index), index.columns
         if len(texts) > len(columns):
             raise ValueError("There are more values than fields.")
-        parts = tuple(map(_part, columns, texts))
+        parts = tuple(map(_part, columns, texts, strict=False))
         is_text = bool(parts) and columns[len(parts) - 1].type in _TEXTS
         return span(stem + pack(parts)[: -1 if is_text else None])
 
@@ -97,7 +97,7 @@ def _part(column: Column, text: str) -> Any:
             return column.part(text)
         kind: Any = TYPES.get(column.type, bytes)
         return None if text == "null" else column.part(msgspec.convert(text.strip(), kind, strict=False))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         example = f", such as {_EXAMPLES[column.type]}" if column.type in _EXAMPLES else ""
         needed = f"{cell(column.name)} needs a value of type {cell(column.type)}{example}"
         raise ValueError(f'The field {needed}, not "{cell(text)}".') from None

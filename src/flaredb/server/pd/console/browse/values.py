@@ -102,7 +102,7 @@ def _indented(value: bytes) -> bytes | None:
     try:
         text = value.decode()
         json.loads(text, parse_int=str, parse_float=str)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     pieces, depth = [], 0
     for token in _TOKEN.findall(text):

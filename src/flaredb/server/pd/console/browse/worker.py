@@ -44,7 +44,8 @@ class Worker:
         except OSError as error:
             return 503, f"PD cannot start the process that reads data: {error}".encode()
         number = self._number = self._number + 1
-        response = self._waiting[number] = asyncio.get_running_loop().create_future()
+        response: asyncio.Future[tuple[int, bytes]] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = response
         assert process.stdin is not None
         try:
             if not process.stdin.is_closing():
@@ -90,7 +91,7 @@ class Worker:
                     if self._waiting:
                         continue
                     return
-                except (asyncio.IncompleteReadError, asyncio.LimitOverrunError, ValueError):
+                except asyncio.IncompleteReadError, asyncio.LimitOverrunError, ValueError:
                     return
                 if (response := self._waiting.get(int(number))) and not response.done():
                     response.set_result((int(status), b64decode(body)))
