@@ -1,5 +1,5 @@
 # docker build -f deploy/Dockerfile -t flaredb .
-ARG PYTHON=docker.io/library/python:3.11-slim
+ARG PYTHON=docker.io/library/python:3.14-slim
 
 FROM ${PYTHON} AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends tini
@@ -16,7 +16,7 @@ FROM ${PYTHON}
 # The group is for platforms that choose a user id for each container, as OpenShift does: it is always in group 0.
 RUN useradd --uid 10001 --home-dir /data flaredb && install -d -o flaredb -g root -m 0770 /data /backups
 # The base image has no bytecode of Python's own library, and containers cannot save it: each health check would compile it.
-RUN python3 -m compileall -q -x 'lib2to3|site-packages|test' "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')"
+RUN python3 -m compileall -q -x 'site-packages|test' "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')"
 COPY --from=build /usr/bin/tini-static /usr/bin/tini
 COPY --from=build /opt/flaredb /opt/flaredb
 ENV PATH=/opt/flaredb/bin:$PATH

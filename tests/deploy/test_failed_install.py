@@ -17,6 +17,7 @@ from flaredb.local.store_directories import check
 from flaredb.server.settings.toml_file import read_toml
 from tests.deploy.machine import PYTHON, Machine
 from tests.marks import nightly_after
+from tests.older_python import python_3_11
 from tests.releases.commits import LAST, RELEASES
 from tests.tidy.sources import ROOT
 
@@ -159,7 +160,7 @@ def test_upgrades_and_going_back_with_the_real_pip(tmp_path: Path, first: str) -
     last = subprocess.check_output(["git", "show", f"{RELEASES[LAST]}:deploy/systemd/install.sh"], cwd=ROOT, text=True)
     scripts = {"last": last, "today": (ROOT / "deploy/systemd/install.sh").read_text()}
     shutil.rmtree(machine.opt)
-    machine.has(python3=f'exec {sys.executable} "$@"')
+    machine.has(**{"python3": f'exec {python_3_11()} "$@"', "python3.14": f'exec {sys.executable} "$@"'})
 
     def install(script: str, version: str, needs: str = "") -> tuple[bool, str]:
         machine.gets_script(scripts[script])
@@ -173,6 +174,7 @@ def test_upgrades_and_going_back_with_the_real_pip(tmp_path: Path, first: str) -
     assert install(first, "1") == (True, "1")
     assert install("today", "2", "Requires-Dist: absent\n") == (False, "1")
     assert install("today", "2") == (True, "2")
+    assert [path.name for path in (machine.opt / "lib").iterdir()] == ["python3.14"]
     machine.has(systemctl='test "$1" != is-active')
     assert install("today", "3") == (False, "2")
     machine.has(systemctl="")

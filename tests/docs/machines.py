@@ -23,7 +23,7 @@ _SSH = """#!/bin/sh
 # ssh root@HOST COMMAND
 machine=$(cat "{directory}/${{1#root@}}.pid"); shift
 exec nsenter --all --target "$machine" \\
-    env --ignore-environment HOME=/root PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c "cd; $*"
+    env --ignore-environment HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin sh -c "cd; $*"
 """
 _SCP = """#!/bin/sh
 # scp -r FILE... root@HOST:DIRECTORY

@@ -27,9 +27,8 @@ CHECKOUT = ("src", "deploy", "pyproject.toml", "README.md", "LICENSE")
 @pytest.fixture
 def packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """What FlareDB needs, for machines that reach no package index."""
-    version = subprocess.run(["/usr/bin/python3", "-V"], capture_output=True, text=True, check=True).stdout.split()[1]
     directory = tmp_path / "packages"
-    pip = [sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:", "--python-version", version]
+    pip = [sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:"]
     wanted = ["--require-hashes", *(f"--requirement={ROOT}/requirements/{name}.txt" for name in ("run", "s3"))]
     subprocess.run([*pip, "--dest", str(directory), *wanted], check=True)
     monkeypatch.setenv("PIP_NO_INDEX", "1")
@@ -57,7 +56,7 @@ def hosts(tmp_path: Path, packages: Path) -> Iterator[machines.Machines]:
 def install_libraries(hosts: machines.Machines, addresses: Sequence[str], packages: Path) -> None:
     """Installing them on each machine takes long, so only the first machine leaves that to install.sh."""
     first, *others = addresses
-    hosts.run(first, f"python3 -m venv /opt/flaredb && /opt/flaredb/bin/pip install --no-deps {packages}/*.whl")
+    hosts.run(first, f"python3.14 -m venv /opt/flaredb && /opt/flaredb/bin/pip install --no-deps {packages}/*.whl")
     ssh = hosts.programs / "ssh"
     for other in others:
         subprocess.run(f"{ssh} {first} tar -C /opt -c flaredb | {ssh} {other} tar -C /opt -x", shell=True, check=True)
