@@ -31,7 +31,7 @@ PYTEST  = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup --no-loadscope-
 # Python must keep its bytecode: otherwise each of the hundreds of processes in the tests compiles all modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-all release-check thorough last-release nightly lowest newest newest-python verify fix lock proto bench soak service-soak seeds interop docs site pictures venv-name clean
+.PHONY: help demo test test-all release-check thorough last-release nightly lowest newest verify fix lock proto bench soak service-soak seeds interop docs site pictures venv-name clean
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 15
 
@@ -100,16 +100,6 @@ newest: override VENV := build/newest
 newest: WANTED := --upgrade setuptools '.[demo,test]'
 newest: ## the same tests with the newest versions of today, whatever the lists say
 	$(try_versions)
-
-newest-python: override VENV := build/newest-python
-newest-python: PYTHON := python3.14
-newest-python: WANTED := --require-hashes -r requirements/run.txt -r requirements/dev.txt
-newest-python: VERSIONS_TESTS := tests/model tests/recipes/test_cache_keys.py tests/recipes/test_cache_forget.py \
-	tests/client/test_values.py tests/client/runtime/test_forks.py tests/client/raw/test_journey.py tests/client/test_introspection.py
-newest-python: ## on Python 3.14: the tests that depend most on the interpreter, and scripts/verify-multiraft.sh
-	$(try_versions)
-	@touch $(VENV)/.installed-run $(VENV)/.installed-dev
-	@VENV=$(VENV) scripts/verify-multiraft.sh
 
 verify: $(DEV) ## lint, types, dependency rules, links, generated pages; writes nothing
 	@$(BIN)/ruff check src tests scripts bench

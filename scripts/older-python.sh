@@ -19,13 +19,13 @@ install_uv() {
 }
 
 if [ ! -x "$python" ]; then
-    echo "FlareDB's servers need Python 3.11 to 3.14, and none was found: getting one into $home with uv ..." >&2
+    echo "FlareDB's servers need Python 3.14, and none was found: getting one into $home with uv ..." >&2
     if ! uv=$(command -v uv); then
         uv=$home/uv/bin/uv
         [ -x "$uv" ] || install_uv >&2 || fail "uv could not be installed"
     fi
     rm -rf "$home/found"
     UV_PYTHON_INSTALL_DIR=$home/downloads UV_CACHE_DIR=$home/cache \
-        "$uv" venv --quiet --no-project --python 'cpython>=3.11,<3.15' "$home/found" || fail "uv could not get a Python"
+        "$uv" venv --quiet --no-project --python cpython3.14 "$home/found" || fail "uv could not get a Python"
 fi
 exec "$python" "$@"

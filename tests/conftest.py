@@ -63,12 +63,12 @@ def shared_fork_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Non
 
 
 def _skipping() -> Generator[None, Any, Any]:
-    """Skip a test that needs the official client where there is none: on other Pythons than 3.11, on macOS."""
+    """Skip a test that needs the official client where there is none."""
     try:
         return (yield)
     except ModuleNotFoundError as error:
         if error.name == "tikv_client":
-            pytest.skip("TiKV's official Python client is not installed: it has a wheel for CPython 3.11 on Linux only")
+            pytest.skip("TiKV's official Python client is installed only on Linux for x86-64")
         raise
 
 

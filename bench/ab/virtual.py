@@ -163,7 +163,7 @@ class VirtualCluster(SimCluster):
             times_ms = self.run(callers, each, pause_ms)
             self.sleep(CLEAN_UP_MS)
         totals = {name: total - before[name] for name, total in self._totals().items()}
-        called: list[Any] = profile.getstats()
+        called: list[Any] = [entry for entry in profile.getstats() if not isinstance(entry.code, str)]  # no builtins
         totals["calls"] = sum(entry.callcount for entry in called if entry.code.co_filename != _READS[0].co_filename)
         totals["engine reads"] = sum(entry.callcount for entry in called if entry.code in _READS)
         means = {name: total / len(times_ms) for name, total in totals.items()}

@@ -12,7 +12,7 @@ import pytest
 
 from tests.chaos import clocks
 
-MISSING_CLIENT = "the official Python client exists for CPython 3.11 on Linux only"
+MISSING_CLIENT = "the official Python client is installed only on Linux for x86-64"
 
 
 def lacks(needs: Sequence[str]) -> str:

@@ -212,18 +212,9 @@ def test_bar_on_a_terminal_goes_away() -> None:
     assert "counting" in printed.getvalue()
 
 
-@pytest.mark.parametrize(
-    ("python", "reason"),
-    [
-        ("3.11.2", "the official one is not installed (pip install tikv-client==0.0.4)"),
-        ("3.13.0", "the official one, tikv-client 0.0.4, has no wheel for CPython 3.13.0 on Linux"),
-    ],
-)
-def test_a_missing_client_is_named_with_the_reason(monkeypatch: pytest.MonkeyPatch, python: str, reason: str) -> None:
+def test_a_missing_client_is_named_with_its_installation(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(official_client.importlib.util, "find_spec", lambda name: None)
-    monkeypatch.setattr(official_client.platform, "python_version", lambda: python)
-    monkeypatch.setattr(official_client.platform, "system", lambda: "Linux")
-    assert official_client.why_missing() == reason
+    assert "pip install tikv-client" in official_client.why_missing()
 
 
 def test_our_own_client_has_the_official_ones_calls() -> None:

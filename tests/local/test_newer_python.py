@@ -14,7 +14,7 @@ from tests.patience import HANG_S
 from tests.tidy.sources import ROOT
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(900)]
-NEEDS = "needs Python 3.11 to {}.{}".format(*NEWEST_PYTHON)
+NEEDS = "needs Python {}.{}".format(*NEWEST_PYTHON)
 PROGRAM = """
 import asyncio, dataclasses, sys
 import flaredb

@@ -58,7 +58,7 @@ def machine(tmp_path):
 def test_make_gets_an_older_python_and_leaves_the_users_environment(machine):
     machine.run("python3 -m venv --without-pip .venv")
     said = machine.run(". .venv/bin/activate && make .venv-older/.installed-run && make --dry-run demo")
-    assert said.count("servers need Python 3.11 to") == 1
+    assert said.count("servers need Python 3.14") == 1
     assert said.endswith("\n.venv-older/bin/flaredb demo --tour\n")
     assert machine.run(f'.venv-older/bin/python -c "{PROGRAM}"') == "count 1\n"
     assert [folder.name for folder in (machine.checkout / ".venv/lib").iterdir()] == [NEWER]
@@ -66,7 +66,7 @@ def test_make_gets_an_older_python_and_leaves_the_users_environment(machine):
 
 @pytest.mark.nightly
 def test_make_demo_and_make_test_need_no_other_step(machine):
-    assert "servers need Python 3.11 to" in machine.run("make demo")
+    assert "servers need Python 3.14" in machine.run("make demo")
     assert " passed" in machine.run("make test ARGS=tests/model")
     assert (machine.checkout / ".venv/lib" / OLDER).is_dir()
 

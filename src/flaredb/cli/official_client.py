@@ -1,11 +1,10 @@
-"""The official Python client, tikv-client 0.0.4, which exists as a wheel for CPython 3.11 on Linux only."""
+"""The official Python client, tikv-client, which the extra "demo" installs on Linux."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import importlib.util
-import platform
 from collections.abc import Iterator
 from typing import Any, Protocol
 
@@ -39,10 +38,7 @@ def why_missing() -> str:
     """Why the client cannot be imported here, as part of a sentence; "" if it can."""
     if importlib.util.find_spec("tikv_client") is not None:
         return ""
-    here = f"{platform.python_implementation()} {platform.python_version()} on {platform.system()}"
-    if not here.startswith("CPython 3.11.") or platform.system() != "Linux":
-        return f"the official one, tikv-client 0.0.4, has no wheel for {here}"
-    return "the official one is not installed (pip install tikv-client==0.0.4)"
+    return "the official one is not installed (pip install tikv-client)"
 
 
 @contextlib.contextmanager

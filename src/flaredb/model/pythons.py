@@ -61,7 +61,7 @@ def explain_missing_binding(subject: str) -> str:
         return f"{subject} needs the package {BINDING}: install FlareDB again, with its dependencies"
     running = ".".join(map(str, sys.version_info[:2]))
     return (
-        f"{subject} needs Python 3.11 to {_NEWEST}, because {BINDING} has no wheel for {running}. "
+        f"{subject} needs Python {_NEWEST}, because {BINDING} has no wheel for {running}. "
         f"To switch to {_NEWEST}, {explain_switch()}"
     )
 

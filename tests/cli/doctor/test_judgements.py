@@ -311,7 +311,6 @@ def test_packages(case: str, installed: dict[str, str], expected: list[Finding])
 
 def test_interpreter() -> None:
     assert judge_python((3, 14)) == ok("versions", "Python 3.14")
-    assert judge_python((3, 9)).severity == PROBLEM
 
 
 def test_versions_of_the_cluster() -> None:

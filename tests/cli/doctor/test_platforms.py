@@ -19,4 +19,5 @@ def test_doctor_pip_and_make_agree_on_the_pythons_for_servers():
     minor = NEWEST_PYTHON[1] + 1
     assert judge_python((3, minor)).severity == Severity.PROBLEM
     assert f"python_version < '3.{minor}'" in (ROOT / "pyproject.toml").read_text()
-    assert f"< (3, {minor})" in (ROOT / "Makefile").read_text()
+    assert f"!= {NEWEST_PYTHON}" in (ROOT / "Makefile").read_text()
+    assert (ROOT / ".python-version").read_text() == f"3.{minor - 1}\n"

@@ -2,8 +2,8 @@
 
 import contextlib
 import math
+import random
 import shelve
-import unittest
 from collections.abc import MutableMapping
 from concurrent.futures import ThreadPoolExecutor
 
@@ -119,26 +119,43 @@ ANY_SCALAR = codecs.Codec(
     lambda value: tuples.pack((value,)),
     lambda data: tuples.unpack(data)[0],
 )
-OF_DICTS_ONLY = {"test_constructor", "test_fromkeys", "test_copy", "test_popitem", "test_setdefault"}
-"""In the longer suite these construct or copy the mapping, or change a value in place."""
+MAPPING_CALLS = (
+    lambda mapping, key, value: mapping[key],
+    lambda mapping, key, value: mapping.__setitem__(key, value),
+    lambda mapping, key, value: mapping.__delitem__(key),
+    lambda mapping, key, value: (mapping.get(key), mapping.get(key, value)),
+    lambda mapping, key, value: mapping.pop(key),
+    lambda mapping, key, value: mapping.pop(key, value),
+    lambda mapping, key, value: mapping.setdefault(key, value),
+    lambda mapping, key, value: mapping.update({key: value}, named=value),
+    lambda mapping, key, value: mapping.update([(key, 0), (key, value)]),
+    lambda mapping, key, value: mapping.update([(key, value, value)]),
+    lambda mapping, key, value: mapping.update(42),
+    lambda mapping, key, value: mapping.clear() if value is None else len(mapping),
+    lambda mapping, key, value: (key in mapping, (key, value) in mapping.items(), value in mapping.values()),
+    lambda mapping, key, value: (bool(mapping), set(mapping), mapping.keys() - {key}, mapping == {key: value}),
+)
 
 
-@pytest.mark.parametrize("suite", ["BasicTestMappingProtocol", "TestMappingProtocol"])
 @pytest.mark.parametrize("kind", ["view of database", "view of transaction"])
-def test_the_mapping_passes_the_tests_of_cpython(kind, suite):
-    base = getattr(pytest.importorskip("test.mapping_tests"), suite)
-    with MemoryDatabase() as db, db.transaction() as txn:
+def test_the_mapping_behaves_as_a_dict(kind):
+    def outcome(call, *arguments):
+        try:
+            return call(*arguments)
+        except (KeyError, TypeError, ValueError) as error:
+            return type(error)
 
-        def empty():
-            view = db.view(b"%d/" % db.new_id(), ANY_SCALAR)
-            return (view.within(txn) if "transaction" in kind else view).mapping()
-
-        case, result = type("Case", (base,), {"type2test": staticmethod(empty)}), unittest.TestResult()
-        names = set(unittest.TestLoader().getTestCaseNames(case))
-        for name in sorted(names if suite.startswith("Basic") else names - OF_DICTS_ONLY):
-            case(name).run(result)
-    assert result.testsRun > 10
-    assert not [text for _, text in result.errors + result.failures]
+    rng, model = random.Random(1), {}
+    with opened(kind, ANY_SCALAR) as view:
+        mapping = view.mapping()
+        for _ in range(200):
+            call, key, value = rng.choice(MAPPING_CALLS), rng.choice((1, "a", b"a")), rng.choice((None, 0, "", "x"))
+            assert outcome(call, mapping, key, value) == outcome(call, model, key, value)
+            assert dict(mapping.items()) == model
+        while model:
+            key, value = mapping.popitem()
+            assert model.pop(key) == value
+        assert outcome(mapping.popitem) is KeyError
 
 
 @pytest.mark.parametrize("kind", KINDS)

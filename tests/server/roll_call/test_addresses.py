@@ -60,7 +60,10 @@ async def real_servers(directory):
 
 @asynccontextmanager
 async def listening(serve):
+    serving = []
+
     async def serve_and_close(reader, writer):
+        serving.append(asyncio.current_task())
         try:
             with suppress(OSError):
                 await serve(reader, writer)
@@ -68,7 +71,12 @@ async def listening(serve):
             writer.close()
 
     async with await asyncio.start_server(serve_and_close, "127.0.0.1", 0) as server:
-        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        try:
+            yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        finally:
+            for task in serving:
+                task.cancel()
+            await asyncio.gather(*serving, return_exceptions=True)
 
 
 @pytest.mark.parametrize("path", [IDENTIFY_PATH, REPORT_PATH])

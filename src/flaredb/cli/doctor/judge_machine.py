@@ -201,16 +201,13 @@ def judge_packages(required: Mapping[str, str], installed: Mapping[str, str]) ->
     return [ok("versions", ", ".join(shown)), *findings] if shown else findings
 
 
-def judge_python(running: tuple[int, int], least: tuple[int, int] = (3, 11), runs_servers: bool = True) -> Finding:
+def judge_python(running: tuple[int, int], runs_servers: bool = True) -> Finding:
     """Judge the version of the Python interpreter."""
     text = ".".join(map(str, running))
-    if running < least:
-        wanted = ".".join(map(str, least))
-        return problem("versions", f"this is Python {text}, {wanted} is needed", f"install Python {wanted} or newer")
     if running > NEWEST_PYTHON:
         wanted = ".".join(map(str, NEWEST_PYTHON))
         if not runs_servers:
-            return ok("versions", f"Python {text}, for clients only: servers need {wanted} or older")
+            return ok("versions", f"Python {text}, for clients only: servers need {wanted}")
         return problem("versions", f"this is Python {text}, {wanted} is the newest for servers", explain_switch())
     return ok("versions", f"Python {text}")
 

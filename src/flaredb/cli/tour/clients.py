@@ -62,7 +62,7 @@ class TourClients:
 
 @contextlib.contextmanager
 def tour_clients(pd_address: str) -> Iterator[TourClients]:
-    """Connect the official client, if this Python has it, and FlareDB's own."""
+    """Connect the official client, if it is installed, and FlareDB's own."""
     missing = official_client.why_missing()
     with flaredb.connect(pd_address) as db, contextlib.ExitStack() as stack:
         own, name = OwnClient(db), "FlareDB's own Python client"
@@ -70,4 +70,4 @@ def tour_clients(pd_address: str) -> Iterator[TourClients]:
             yield TourClients(own, name, why=missing)
             return
         official = stack.enter_context(official_client.connected(pd_address))
-        yield TourClients(official, "the official Python client, tikv-client 0.0.4", own, "FlareDB's own")
+        yield TourClients(official, "the official Python client, tikv-client", own, "FlareDB's own")

@@ -13,7 +13,6 @@ import logging
 import select
 import socket
 import sys
-import threading
 from asyncio import _get_running_loop, _set_running_loop
 from collections import deque
 from collections.abc import Callable
@@ -312,15 +311,8 @@ def start_thread(work: Callable[[], None]) -> bool:
     """Start a daemon thread. False if there are none to be had, as at the end of the process."""
     if sys.is_finalizing():
         return False
-
-    def run() -> None:
-        try:
-            work()
-        finally:  # before Python 3.13, threading would list it for ever as a dummy that cannot be joined
-            getattr(threading, "_active", {}).pop(_thread.get_ident(), None)
-
     try:
-        _thread.start_new_thread(run, ())  # with gevent, a threading.Thread prints a KeyError in a forked child
+        _thread.start_new_thread(work, ())  # with gevent, a threading.Thread prints a KeyError in a forked child
     except RuntimeError:
         return False
     return True
