@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import socket
 import sys
@@ -11,7 +12,7 @@ import sys
 def machine_id() -> int:
     """A number above 0 that is equal for processes which share a clock, also in different containers."""
     try:
-        with open("/proc/sys/kernel/random/boot_id", "rb") as file:
+        with io.FileIO("/proc/sys/kernel/random/boot_id") as file:  # a late finalizer no longer has `open`
             name = file.read()
     except OSError:
         name = socket.gethostname().encode()
