@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import re
@@ -92,10 +91,12 @@ class Monitored:
             found[:] = self.samples()
             if any(_is_selected(sample, "pd_schedule_operators_count", "") for sample in found):
                 return any(sample.name == "flaredb_cluster_health" for sample in found)
-            with contextlib.suppress(urllib.error.HTTPError):  # a new leader does not know the region's leader yet
+            try:
                 region = self.ask_pd("regions")["regions"][0]
                 to = next(peer["store_id"] for peer in region["peers"] if peer["id"] != region["leader"].get("id"))
                 self.ask_pd("operators", {"name": "transfer-leader", "region_id": region["id"], "to_store_id": to})
+            except urllib.error.HTTPError as error:  # a new leader does not know the region's leader yet
+                error.close()
             return False
 
         assert wait_until(has_counted, HANG_S), "PD counts no operator"
@@ -192,9 +193,10 @@ class Prometheus:
         except ConnectionError:
             return None
         except urllib.error.HTTPError as error:
-            if error.code == 503:  # it is starting
-                return None
-            raise AssertionError(f"{query}: {error.read().decode()}") from error
+            with error:
+                if error.code == 503:  # it is starting
+                    return None
+                raise AssertionError(f"{query}: {error.read().decode()}") from error
         except urllib.error.URLError:
             return None
 

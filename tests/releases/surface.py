@@ -179,7 +179,11 @@ def served(directory):
         yield from outputs(pd)
         for name, address in (("pd", pd), ("server", status)):
             direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            with contextlib.suppress(urllib.error.HTTPError), direct.open(f"http://{address}/metrics") as page:
+            try:
+                page = direct.open(f"http://{address}/metrics")
+            except urllib.error.HTTPError as error:
+                page = error
+            with page:
                 for metric, kind in re.findall(r"# TYPE (\S+) (\S+)", page.read().decode()):
                     yield f"metric of {name} {metric}", [kind]
             for line in (directory / f"{name}.routes").read_text().splitlines():
