@@ -97,7 +97,7 @@ lowest: WANTED := --require-hashes -r requirements/lowest.txt
 lowest: ## some tests with the lowest versions that pyproject.toml allows
 	$(try_versions)
 newest: override VENV := build/newest
-newest: WANTED := --upgrade setuptools '.[demo,test]'
+newest: WANTED := --upgrade setuptools '.[test]'
 newest: ## the same tests with the newest versions of today, whatever the lists say
 	$(try_versions)
 

@@ -10,7 +10,7 @@ RUN python3 -m venv /opt/flaredb \
 COPY pyproject.toml README.md LICENSE ./
 COPY src src
 RUN /opt/flaredb/bin/pip install --no-cache-dir --no-deps --no-build-isolation . \
-    && /opt/flaredb/bin/pip uninstall --yes tikv-client setuptools pip
+    && /opt/flaredb/bin/pip uninstall --yes setuptools pip
 
 FROM ${PYTHON}
 # The group is for platforms that choose a user id for each container, as OpenShift does: it is always in group 0.

@@ -19,7 +19,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from flaredb.cli.official_client import connected, scan_all
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from bench.harness.official_client import connected, scan_all
+
 from flaredb.local.probe import Probe, RegionView
 from flaredb.local.waiting import wait_until
 

@@ -52,17 +52,17 @@ def write(name: str, purpose: str, packages: Mapping[str, str]) -> None:
 
 
 def main() -> None:
-    bench = compiled(["demo", "dev", "bench"], {})
-    dev = compiled(["demo", "dev"], bench)
-    run = compiled(["demo"], bench)
+    bench = compiled(["dev", "bench"], {})
+    dev = compiled(["dev"], bench)
+    run = compiled([], bench)
     write("pip", "The installer of the other lists", resolved("pip", {}))
     write("uv", "What gets a Python for the servers, on a machine without one", resolved("uv", {}))
-    write("run", "FlareDB's run-time dependencies, its demo's client and its build backend", run)
+    write("run", "FlareDB's run-time dependencies and its build backend", run)
     write("s3", "What backups to S3 need beyond run.txt", without(compiled(["s3"], bench), run))
     write("dev", "What tests, checks and docs need beyond run.txt", without(dev, run))
     write("bench", "What `make bench` needs beyond run.txt and dev.txt", without(bench, dev))
     tools = without(bench, run) | {"setuptools": run["setuptools"]}
-    lowest = compiled(["demo", "test"], tools, "--resolution=lowest-direct")
+    lowest = compiled(["test"], tools, "--resolution=lowest-direct")
     write("lowest", f"The lowest versions that FlareDB takes, on Python {OLDEST_PYTHON}, and what tests need", lowest)
 
 

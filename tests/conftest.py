@@ -68,7 +68,7 @@ def _skipping() -> Generator[None, Any, Any]:
         return (yield)
     except ModuleNotFoundError as error:
         if error.name == "tikv_client":
-            pytest.skip("TiKV's official Python client is installed only on Linux for x86-64")
+            pytest.skip(str(error))
         raise
 
 

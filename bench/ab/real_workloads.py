@@ -17,9 +17,9 @@ from bench.ab.workloads import BATCH, VALUE, Off, key
 from bench.harness.demo import await_true
 from bench.harness.machine import cpu_seconds
 from bench.harness.move_rig import MoveRig
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.txn.rows import encode_key
 
 

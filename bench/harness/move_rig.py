@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -21,8 +19,8 @@ from urllib.request import urlopen
 from bench.harness.demo import await_true, pause
 from bench.harness.flare_cluster import FlareCluster
 from bench.harness.machine import rss_bytes
+from bench.harness.official_client import connected, start
 
-from flaredb.cli.official_client import connected
 from flaredb.local.cluster import StoreProcess
 from flaredb.local.probe import ProbeFailed, RegionView, status_json
 from flaredb.model.limits import MIB
@@ -216,9 +214,8 @@ class Load:
 
     def __init__(self, pd_address: str, clients: int, prefix: str) -> None:
         self.found: dict[str, Any] = {}
-        command = [sys.executable, "-m", "bench.harness.load.official_load", "--pd", pd_address]
-        command += ["--clients", str(clients), "--seconds", "0", "--timeline", "--prefix", prefix]
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        words = ["--pd", pd_address, "--clients", str(clients), "--seconds", "0", "--timeline", "--prefix", prefix]
+        self._process = start(Path(__file__).parent / "load/official_load.py", *words, text=True)
 
     def __enter__(self) -> Load:
         assert self._process.stdout is not None

@@ -8,8 +8,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from bench.harness.official_client import connected
+
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.sim.checks.linearizability import Kind
 from tests.chaos.client_threads import ClientThreads, Worker
 from tests.chaos.history import Call, History

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import shutil
 import sys
 from collections.abc import Sequence
 
 import pytest
+from bench.harness import official_client
 
 from tests.chaos import clocks
-
-MISSING_CLIENT = "the official Python client is installed only on Linux for x86-64"
 
 
 def lacks(needs: Sequence[str]) -> str:
@@ -32,7 +30,7 @@ def lacks(needs: Sequence[str]) -> str:
 
 def skip_without(*needs: str) -> None:
     """Skip the running test if something is missing."""
-    if importlib.util.find_spec("tikv_client") is None:
-        pytest.skip(MISSING_CLIENT)
+    if not official_client.python_3_11():
+        pytest.skip(official_client.MISSING)
     if reason := lacks(needs):
         pytest.skip(reason)

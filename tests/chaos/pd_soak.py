@@ -23,8 +23,8 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.local.cluster import LocalCluster, PdProcess, pd_name
 from flaredb.local.plan import private_plan
 from flaredb.local.ports import HOST, PortPicker

@@ -10,18 +10,14 @@ import pytest
 from rich.console import Console
 
 import flaredb
-from flaredb.cli import official_client
-from flaredb.cli.official_client import scan_all
 from flaredb.cli.tables import regions_table
 from flaredb.cli.tour import run as tour
-from flaredb.cli.tour.clients import OwnClient, TourClients
 from flaredb.cli.tour.data import other_value, unicode_names
 from flaredb.cli.tour.report import TourReport
 from flaredb.cli.tour.run import first_difference
 from flaredb.cli.tour.state import Tour, TourFailed
 from flaredb.local.cluster import LocalCluster
 from flaredb.local.probe import Probe, RegionView
-from flaredb.testing import MemoryClient
 from flaredb.wire.pb import metapb_pb2
 
 
@@ -38,19 +34,17 @@ class DictClient:
     def put(self, key: bytes, value: bytes) -> None:
         if self.put_errors_left:
             self.put_errors_left -= 1
-            raise Exception("no leader")  # as the official client does
+            raise flaredb.ClientError("no leader")
         self.data[key] = value
 
-    def batch_put(self, pairs: dict[bytes, bytes]) -> None:
+    def put_many(self, pairs: dict[bytes, bytes]) -> None:
         self.data |= pairs
 
-    def batch_get(self, keys: list[bytes]) -> list[tuple[bytes, bytes]]:
-        return sorted((key, self.data[key]) for key in keys if key in self.data)
+    def get_dict(self, keys: list[bytes]) -> dict[bytes, bytes]:
+        return {key: self.data[key] for key in keys if key in self.data}
 
-    def scan(self, start: bytes, end: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
-        assert limit <= official_client.SCAN_LIMIT
-        rows = sorted(row for row in self.data.items() if row[0] >= start and (not end or row[0] < end))
-        return rows[:limit]
+    def scan(self, start: bytes = b"", end: bytes | None = None, limit: int | None = None) -> list[tuple[bytes, bytes]]:
+        return sorted(row for row in self.data.items() if row[0] >= start and (not end or row[0] < end))[:limit]
 
     def delete(self, key: bytes) -> None:
         self.data.pop(key, None)
@@ -70,8 +64,7 @@ def region(region_id: int, start: bytes, end: bytes, leader_store_id: int) -> Re
 def make_tour(client: DictClient) -> tuple[Tour, io.StringIO]:
     printed = io.StringIO()
     report = TourReport(Console(file=printed, width=120, soft_wrap=True))
-    clients = TourClients(client, "a client")
-    return Tour(cast(LocalCluster, None), clients, cast(Probe, FakeProbe()), report), printed
+    return Tour(cast(LocalCluster, None), client, cast(Probe, FakeProbe()), report), printed
 
 
 @pytest.mark.thorough
@@ -172,15 +165,6 @@ def test_no_write_in_time_fails_the_tour(monkeypatch: pytest.MonkeyPatch) -> Non
         tour.go_on(on_tour, tour.Outage(cast(Any, None), region(4, b"L", b"", 2), killed_at_s=0))
 
 
-def test_scan_goes_page_by_page(monkeypatch: pytest.MonkeyPatch) -> None:
-    client = DictClient()
-    client.data = {b"%03d" % number: b"" for number in range(25)}
-    monkeypatch.setattr(official_client, "SCAN_LIMIT", 10)
-    assert [len(page) for page in scan_all(client, b"", None)] == [10, 10, 5]
-    assert [len(page) for page in scan_all(client, b"005", b"015")] == [10]
-    assert list(scan_all(client, b"x", None)) == []
-
-
 def test_table_names_leaders_and_replicas() -> None:
     printed = io.StringIO()
     regions = [region(2, b"", b"L", 1), region(4, b"L", b"", 0)]
@@ -210,20 +194,3 @@ def test_bar_on_a_terminal_goes_away() -> None:
     report = TourReport(Console(file=printed, width=120, force_terminal=True))
     assert list(report.each(range(3), "counting")) == [0, 1, 2]
     assert "counting" in printed.getvalue()
-
-
-def test_a_missing_client_is_named_with_its_installation(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(official_client.importlib.util, "find_spec", lambda name: None)
-    assert "pip install tikv-client" in official_client.why_missing()
-
-
-def test_our_own_client_has_the_official_ones_calls() -> None:
-    client = OwnClient(cast(flaredb.Client, MemoryClient()))
-    client.batch_put({b"a": b"1", b"c": b"3"})
-    client.put(b"b", b"2")
-    assert client.get(b"b") == b"2"
-    assert client.batch_get([b"c", b"x", b"a"]) == [(b"c", b"3"), (b"a", b"1")]
-    assert client.scan(b"a", None, 2) == [(b"a", b"1"), (b"b", b"2")]
-    assert client.scan(b"b", b"c", 2) == [(b"b", b"2")]
-    client.delete(b"a")
-    assert client.scan(b"", None, 10) == [(b"b", b"2"), (b"c", b"3")]

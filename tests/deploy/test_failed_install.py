@@ -12,12 +12,12 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from bench.harness.official_client import python_3_11
 
 from flaredb.local.store_directories import check
 from flaredb.server.settings.toml_file import read_toml
 from tests.deploy.machine import PYTHON, Machine
 from tests.marks import nightly_after
-from tests.older_python import python_3_11
 from tests.releases.commits import LAST, RELEASES
 from tests.tidy.sources import ROOT
 
@@ -154,6 +154,7 @@ def write_wheel(directory: Path, version: str, needs: str = "") -> None:
 
 
 @pytest.mark.thorough
+@pytest.mark.skipif(not python_3_11(), reason="the last release is installed with python3.11")
 @pytest.mark.parametrize("first", nightly_after(1, ["last", "today"]))
 def test_upgrades_and_going_back_with_the_real_pip(tmp_path: Path, first: str) -> None:
     machine = Machine(tmp_path)

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.local.waiting import wait_until
 from tests.integration.cluster import Cluster
 from tests.patience import HANG_S

@@ -9,8 +9,8 @@ from random import Random
 from urllib.parse import quote
 
 import pytest
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.local.ports import HOST
 from tests.integration.cluster import Cluster
 from tests.patience import HANG_S

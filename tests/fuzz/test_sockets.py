@@ -13,8 +13,8 @@ from random import Random
 
 import grpc
 import pytest
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.local.ports import HOST
 from flaredb.local.waiting import wait_until
 from flaredb.model.limits import MIB

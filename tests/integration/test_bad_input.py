@@ -15,8 +15,8 @@ from typing import Any
 
 import grpc
 import pytest
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.local.cluster import StoreProcess
 from flaredb.local.ports import HOST
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB

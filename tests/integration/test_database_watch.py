@@ -3,9 +3,9 @@
 import asyncio
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
 from tests.client.raw.test_watch import split

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb.cli.demo as demo_module
 from flaredb.cli.demo import DemoOptions
-from flaredb.cli.official_client import connected
 from flaredb.local.plan import PEER_PORT, STATUS_PORT, STORE_PORT, private_plan
 from flaredb.local.ports import HOST
 from flaredb.local.probe import Probe

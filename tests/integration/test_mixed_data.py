@@ -6,10 +6,10 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
 from flaredb import Database
-from flaredb.cli.official_client import connected
 from flaredb.model.keys import encode_memcomparable, split_point
 from tests.integration.cluster import CALM, Cluster
 from tests.marks import nightly_after

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.local.cluster import LocalCluster
 from flaredb.local.plan import private_plan, renewed_plan
 from flaredb.local.ports import PortPicker

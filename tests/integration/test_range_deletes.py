@@ -5,9 +5,9 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.errors import DiskFullError
 from flaredb.local.waiting import wait_until
 from flaredb.model.limits import MIB

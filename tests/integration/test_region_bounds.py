@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import grpc
 import pytest
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
 from flaredb.wire.pb import pdpb_pb2 as pdpb

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster
 from tests.client.behaviour import eventually

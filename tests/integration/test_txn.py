@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.local.waiting import wait_until
 from flaredb.model.keys import encode_memcomparable
 from flaredb.status.pd_http import Pd

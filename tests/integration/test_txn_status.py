@@ -1,9 +1,9 @@
 """Abandoned transactions on real processes, met by the official Python client, plain calls and range deletes."""
 
 import pytest
+from bench.harness.official_client import connected
 
 import flaredb
-from flaredb.cli.official_client import connected
 from flaredb.local.waiting import wait_until
 from flaredb.txn.evidence_keys import SMALL_ROWS_MAX
 from flaredb.txn.rows import encode_key

@@ -21,11 +21,11 @@ EXTRAS = {
 LISTS = {
     "pip.txt": [Requirement("pip")],
     "uv.txt": [Requirement("uv")],
-    "run.txt": [*RUN_TIME, *EXTRAS["demo"], *map(Requirement, PROJECT["build-system"]["requires"])],
+    "run.txt": [*RUN_TIME, *map(Requirement, PROJECT["build-system"]["requires"])],
     "s3.txt": EXTRAS["s3"],
     "dev.txt": [*EXTRAS["dev"], *EXTRAS["arrow"], *EXTRAS["test"]],
     "bench.txt": EXTRAS["bench"],
-    "lowest.txt": [*RUN_TIME, *EXTRAS["demo"], *EXTRAS["test"]],
+    "lowest.txt": [*RUN_TIME, *EXTRAS["test"]],
 }
 
 

@@ -62,7 +62,7 @@ def run_demo(options: DemoOptions) -> int:
     """
     began_s = time.monotonic()
     if options.tour and options.tls:
-        raise ConfigError("the tour uses the official Python client too, which knows no TLS: leave out --tour or --tls")
+        raise ConfigError("the tour runs without TLS: leave out --tour or --tls")
     require_binding("the demo")  # before it changes the plan in --data-dir
     store_tables = _store_tables(options.config)
     with StopSignals() as signals:

@@ -7,8 +7,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from bench.harness.official_client import connected
 
-from flaredb.cli.official_client import connected
 from flaredb.local.waiting import wait_until
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.slow import slow_requests

@@ -66,10 +66,7 @@ def drain(tour: Tour, pd: Pd, leaving: StoreProcess) -> None:
 
 
 def _follow(tour: Tour) -> None:
-    """Read one key of each region, so that the client learns the new leaders while the drained store still runs.
-
-    The official client first asks the last known leader; if that store is stopped, its scans fail.
-    """
+    """Read one key of each region after the leaders have moved."""
     for region in _until(tour.probe.regions):
         key = next(key for key in sorted(tour.expected) if region.contains(key))
         if tour.client.get(key) != tour.expected[key]:

@@ -8,10 +8,8 @@ from dataclasses import dataclass, field
 
 import flaredb
 from flaredb import __version__
-from flaredb.cli.official_client import RawClient, scan_all
 from flaredb.cli.tables import regions_table
 from flaredb.cli.terminal import open_console
-from flaredb.cli.tour.clients import tour_clients
 from flaredb.cli.tour.data import other_value, unicode_names
 from flaredb.cli.tour.database import PATIENCE_S, Shop
 from flaredb.cli.tour.moves import move_regions
@@ -49,15 +47,14 @@ def run_tour(cluster: LocalCluster, start_took_s: float) -> int:
     pds = f"PD {plan.pds[0].address}" if len(plan.pds) == 1 else f"{len(plan.pds)} PD members"
     start = Part("start", [f"{pds} and {len(plan.stores)} stores, each a process with its own RocksDB"])
     with (
-        tour_clients(plan.pd_address) as clients,
+        flaredb.connect(plan.pd_address, timeout=PATIENCE_S) as client,
         Probe(plan.pd_address) as probe,
         flaredb.open(plan.pd_address, timeout=PATIENCE_S) as db,
     ):
-        report.console.print(f"FlareDB {__version__}: a tour of the database, while servers fail", highlight=False)
-        report.console.print(f"Raw data is checked too, with {clients.describe()}\n", highlight=False)
+        report.console.print(f"FlareDB {__version__}: a tour of the database, while servers fail\n", highlight=False)
         report.add(start, start_took_s)
-        tour = Tour(cluster, clients, probe, report)
-        _check_empty(tour.client.scan(b"", None, 1) or list(db.scan(limit=1)))
+        tour = Tour(cluster, client, probe, report)
+        _check_empty(list(client.scan(limit=1)) or list(db.scan(limit=1)))
         shop = Shop(db, report)
         shop.begin()
         load(tour)
@@ -89,23 +86,20 @@ def _check_empty(rows: Sequence[tuple[bytes, bytes]]) -> None:
 def load(tour: Tour) -> None:
     """Write the whole data set in batches. Errors: TourFailed if the cluster is not empty."""
     with tour.report.part("load") as part:
-        _check_empty(tour.client.scan(b"", None, 1))
+        _check_empty(list(tour.client.scan(limit=1)))
         tour.expected = unicode_names()
         pairs = list(tour.expected.items())
         batches = [dict(pairs[at : at + BATCH_PUT_PAIRS]) for at in range(0, len(pairs), BATCH_PUT_PAIRS)]
         for batch in tour.report.each(batches, "writing"):
-            tour.client.batch_put(batch)
+            tour.client.put_many(batch)
         part.say(f"{len(pairs):,} names of Unicode characters written as raw data, in batches of {BATCH_PUT_PAIRS}")
 
 
 def read_back(tour: Tour) -> None:
     """Read every key in batches and compare the values with the source."""
     with tour.report.part("read back") as part:
-        _compare_all(tour, tour.client, "reading")
+        _compare_all(tour, "reading")
         part.say(f"{len(tour.expected):,} values read in batches, all equal to Python's unicodedata")
-        if tour.clients.second is not None:
-            _compare_all(tour, tour.clients.second, "reading again")
-            part.say(f"and again by {tour.clients.second_name}: the same")
 
 
 def scan_border(tour: Tour) -> None:
@@ -115,7 +109,7 @@ def scan_border(tour: Tour) -> None:
         border = _regions(tour)[0].meta.end_key
         middle = sum(key < border for key in keys) if border else len(keys) // 2
         wanted = keys[max(0, middle - KEYS_ON_EACH_SIDE) : middle + KEYS_ON_EACH_SIDE]
-        rows = [row for page in scan_all(tour.client, wanted[0], wanted[-1] + b"\x00") for row in page]
+        rows = list(tour.client.scan(wanted[0], wanted[-1] + b"\x00"))
         _compare(f"scan from {readable_key(wanted[0])}", rows, [(key, tour.expected[key]) for key in wanted])
         across = f"across the region border at {readable_key(border)}" if border else "in the only region"
         part.say(f"{len(rows):,} rows {across}, in order, none missing or twice")
@@ -152,7 +146,7 @@ def go_on(tour: Tour, outage: Outage) -> None:
         pause_s = time.monotonic() - outage.killed_at_s
         for key in tour.report.each(chosen[1:], "writing"):
             _put_other_value(tour, key)
-        got = tour.client.batch_get(chosen)
+        got = tour.client.get_dict(chosen).items()
         _compare("read after the leader's end", sorted(got), [(key, tour.expected[key]) for key in chosen])
         heard = f"the client saw {refusals} error{'s' * (refusals > 1)}" if refusals else "the client saw no error"
         part.say(f"writes resumed {pause_s:.2f} s after the kill; {heard}")
@@ -186,13 +180,9 @@ def kill_pd_leader(tour: Tour) -> None:
 def verify(tour: Tour) -> None:
     """Scan the whole key space and read every key again; compare the results with all acknowledged writes."""
     with tour.report.part("verify") as part:
-        clients = [client for client in (tour.client, tour.clients.second) if client is not None]
-        for client in clients:
-            rows = [row for page in scan_all(client, b"", None) for row in page]
-            _compare("scan of all keys", rows, sorted(tour.expected.items()))
-            _compare_all(tour, client, "verifying")
-        by = "both clients" if len(clients) > 1 else "scan and in batches"
-        part.say(f"{len(tour.expected):,} keys by {by}: every acknowledged write is there, nothing else")
+        _compare("scan of all keys", list(tour.client.scan()), sorted(tour.expected.items()))
+        _compare_all(tour, "verifying")
+        part.say(f"{len(tour.expected):,} keys by scan and in batches: every acknowledged write is there, nothing else")
 
 
 def conclude(tour: Tour) -> None:
@@ -219,7 +209,7 @@ def _put_until_accepted(tour: Tour, key: bytes) -> int:
         try:
             _put_other_value(tour, key)
             return refusals
-        except Exception as error:  # the official client's errors have no common base class
+        except flaredb.ClientError as error:
             refusals += 1
             if time.monotonic() >= end_s:
                 raise TourFailed(
@@ -279,11 +269,11 @@ def _led(region: RegionView) -> RegionView:
     return region
 
 
-def _compare_all(tour: Tour, client: RawClient, label: str) -> None:
+def _compare_all(tour: Tour, label: str) -> None:
     keys = list(tour.expected)
     for at in tour.report.each(range(0, len(keys), BATCH_GET_KEYS), label):
         some = keys[at : at + BATCH_GET_KEYS]
-        got = client.batch_get(some)
+        got = tour.client.get_dict(some).items()
         wanted = [(key, tour.expected[key]) for key in sorted(some)]
         _compare(f"batch from {readable_key(some[0])}", sorted(got), wanted)
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from flaredb.cli.official_client import RawClient
-from flaredb.cli.tour.clients import TourClients
+from flaredb import Client
 from flaredb.cli.tour.report import TourReport
 from flaredb.local.cluster import LocalCluster
 from flaredb.local.probe import Probe
@@ -21,12 +20,7 @@ class Tour:
     """A running tour. Invariant: ``expected`` has every acknowledged write."""
 
     cluster: LocalCluster
-    clients: TourClients
+    client: Client
     probe: Probe
     report: TourReport
     expected: dict[bytes, bytes] = field(default_factory=dict)
-
-    @property
-    def client(self) -> RawClient:
-        """The client that writes and reads."""
-        return self.clients.first
