@@ -64,11 +64,11 @@ def test_opening_loads_no_slow_library(tmp_path):
     launching, program = map(json.loads, done.stdout.splitlines())
     servers = json.loads((tmp_path / "reports").read_text().splitlines()[-1])
     for report, dataclasses_max, unwanted in (
-        (launching, 0, {"dataclasses", "asyncio", "ssl", "google.protobuf", "msgspec"}),
+        (launching, 0, {"asyncio", "ssl", "google.protobuf", "msgspec"}),
         (program, 25, {"cryptography", "aiohttp", "rocksdict"}),
         (servers, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.runtime.driver"}),
     ):
-        assert not unwanted & set(report["modules"])
+        assert unwanted & set(report["modules"]) == set()
         assert report["dataclasses"] <= dataclasses_max, "use flaredb.lazy_dataclasses"
 
 

@@ -12,7 +12,6 @@ from flaredb.rpc.background import Background
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.log_event import log_event
 from flaredb.rpc.pd import PdClient, PdError
-from flaredb.server.rights.sealing import can_seal
 from flaredb.wire.http2 import Status
 from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, Exchange, Policies, newer_than, versions_of
 from flaredb.wire.records import dump_record, load_record
@@ -32,12 +31,12 @@ class StorePolicies:
     Use it on the event loop's thread only. Errors of the constructor: EngineError, StateCorrupted.
     """
 
-    def __init__(self, engine: Engine, pd: PdClient, store_id: int, *, has_tls: bool) -> None:
+    def __init__(self, engine: Engine, pd: PdClient, store_id: int, *, has_tls: bool, lacks_cipher: bool) -> None:
         self._engine = engine
         self._pd = pd
         self._store_id = store_id
         self._has_tls = has_tls
-        self._lacks_cipher = has_tls and not can_seal()
+        self._lacks_cipher = lacks_cipher
         self._background = Background(log)
         data = engine.get(CF_META, POLICIES_KEY)
         self._all: Policies = {} if data is None else load_record(data, Policies)
