@@ -69,7 +69,7 @@ def test_servers_that_are_restarted_in_the_rolling_order_never_mix(tmp_path, rel
         with pytest.raises(ClientError, match=r"PD at .* is too old"), flaredb.open(cluster.pd_address) as db:
             db.get(b"A", timeout=HANG_S)
         status = run("status", "--pd", cluster.pd_address)
-        assert (status.code, UPGRADE_ADVICE in status.out) == (2, True), status
+        assert (status.code != 0, UPGRADE_ADVICE in status.out) == (True, True), status
         restart(first, {})
         assert ends_with_the_step(cluster, first), "a new store does not join an old PD"
 

@@ -445,4 +445,4 @@ def test_a_program_whose_clock_is_far_from_that_of_the_start(shop, offset):
     library = next(Path("/usr").glob("lib*/*/faketime/libfaketimeMT.so.1"), None) or pytest.skip("needs libfaketime")
     faked = {"LD_PRELOAD": str(library), "FAKETIME": offset, **REAL_DURATIONS}
     with opened(shop):
-        assert output_of(ONCE, shop, FAKETIME_DISABLE_SHM="1", **faked) == "1"
+        assert output_of(ONCE, shop, FAKETIME_DISABLE_SHM="1", NO_FAKE_STAT="1", **faked) == "1"

@@ -34,6 +34,8 @@ class Machine:
         for name, program in {**{tool: tool for tool in TOOLS}, "python3": NEWER, "python": OLDER}.items():
             if not (found := shutil.which(program)):
                 pytest.skip(f"{program} is not installed")
+            if name.startswith("python"):  # a version manager's command needs the full PATH
+                found = subprocess.check_output([found, "-c", "import sys; print(sys.executable)"], text=True).strip()
             (self.programs / name).symlink_to(Path(found).resolve())
 
     def run(self, line, place=None, succeeds=True):

@@ -236,8 +236,9 @@ def test_the_command_names_ranges_and_tables_and_needs_no_pd(sample, tmp_path):
     for source, target, why in ((shop, new, "empty"), (shop, shop / "new", "outside"), (shop / "store", new, "export")):
         refused = run("disk", "salvage", str(source), str(target))
         assert (refused.code, why in refused.err) == (2, True)
-    exported = run("disk", "export", str(shop / "store"), "-")
-    assert (exported.code, len(exported.out.splitlines())) == (65, json.loads(ran.out)["pairs"])
+    exports = [run("disk", "export", str(shop / "store"), "-", "--data", data) for data in ("database", "raw")]
+    assert exports[0].code == 65
+    assert sum(len(export.out.splitlines()) for export in exports) == json.loads(ran.out)["pairs"]
     assert files_of(shop) == before
 
 
