@@ -313,8 +313,6 @@ If the servers of a directory cannot start, `open` raises `ConnectionError`.
 [written outside its transaction](../transactions.md#read-decide-and-write), and so made that transaction fail.
 `flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, that a primary key has `None`,
 that a row gets a changing default, or that a range delete takes rows with `None`.
-`flaredb.errors.UsageWarning` comes before a call that probably changes the wrong data, such as a range delete with one
-positional bound.
 `flaredb.errors.ConversionWarning` says that a value was written, but
 [its class converts a part of it](client.md#what-a-codec-refuses).
 A transaction with writes that is neither committed nor rolled back gives a `ResourceWarning` when Python frees it.

@@ -124,7 +124,7 @@ class FlareCalls(Calls):
         assert len(found) == FEED
 
     def scan(self) -> None:
-        assert len(list(self._db.scan(self._account(ACCOUNTS - BATCH), limit=BATCH))) == BATCH
+        assert len(list(self._db.scan(start=self._account(ACCOUNTS - BATCH), limit=BATCH))) == BATCH
 
     def load(self) -> None:
         self._db.put_many(self._pairs())

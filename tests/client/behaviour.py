@@ -86,7 +86,7 @@ class Behaviour:
         assert list(db.scan(reverse=True)) == rows[::-1]
         assert list(db.scan(b"K", b"M")) == [row for row in rows if b"K" <= row[0] < b"M"]
         assert list(db.scan(b"K", b"M", reverse=True)) == [row for row in rows[::-1] if b"K" <= row[0] < b"M"]
-        assert list(db.scan(b"K", limit=7)) == [row for row in rows if row[0] >= b"K"][:7]
+        assert list(db.scan(start=b"K", limit=7)) == [row for row in rows if row[0] >= b"K"][:7]
         assert list(db.scan(None, b"K", reverse=True, limit=160)) == [row for row in rows[::-1] if row[0] < b"K"][:160]
         assert list(db.scan(prefix=b"L", keys_only=True)) == [key for key in keys if key.startswith(b"L")]
         assert list(db.scan(b"L", b"L")) == []
@@ -182,8 +182,8 @@ class Behaviour:
 
     def test_count_and_checksum(self, db: Any) -> None:
         db.put_many({b"A1": b"x", b"A2": b"yy", b"Z": b""})
-        assert (db.count(), db.count(prefix=b"A"), db.count(b"A2", b"Z"), db.count(b"q")) == (3, 2, 1, 0)
-        whole, part, rest = db.checksum(), db.checksum(prefix=b"A"), db.checksum(b"B")
+        assert (db.count(), db.count(prefix=b"A"), db.count(b"A2", b"Z"), db.count(start=b"q")) == (3, 2, 1, 0)
+        whole, part, rest = db.checksum(), db.checksum(prefix=b"A"), db.checksum(start=b"B")
         assert (whole.rows, whole.size_bytes) == (3, 8 + 3 * len(self.prefix))
         assert whole.checksum == part.checksum ^ rest.checksum
         db.put(b"Z", b"z")

@@ -35,7 +35,7 @@ def cluster():
 def db(cluster):
     with flaredb.open(cluster.url, timeout=HANG_S) as opened:
         opened.put_many(dict.fromkeys(KEYS, b"old"))
-        assert opened.count(b"k") == len(KEYS)
+        assert opened.count(start=b"k") == len(KEYS)
         yield opened
 
 

@@ -319,7 +319,7 @@ def test_a_damaged_directory_serves_sound_rows_and_names_the_command(sample, tmp
         assert re.search(advice, checked.out + checked.err, re.DOTALL)
     with opened(shop) as db, raw_client(shop) as raw:
         servers = servers_of(shop)
-        calls = [db.get, db.increment, lambda name: list(db.scan(name)), lambda name: db.put(name, b""), raw.get]
+        calls = [db.get, db.increment, lambda name: list(db.scan(start=name)), lambda name: db.put(name, b""), raw.get]
         for call in (*calls, raw.increment):
             with pytest.raises(flaredb.errors.RequestRefusedError, match=advice):
                 call(key(601))

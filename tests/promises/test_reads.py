@@ -56,7 +56,7 @@ def test_nothing_is_fetched_twice(isolation):
             assert sent(db) == {"KvScan": 2, "CountKeys": 1, "KvBatchGet": 1}
             assert await txn.get_many([b"a0", b"absent", b"h1", b"i"]) == [b"1", None, b"1", None]
             assert await listed(txn.scan(b"h", b"o", reverse=True)) == rows[::-1]
-            assert await listed(txn.unchecked.scan(b"h2", limit=2, keys_only=True)) == [b"h2", b"h3"]
+            assert await listed(txn.unchecked.scan(start=b"h2", limit=2, keys_only=True)) == [b"h2", b"h3"]
             assert await txn.increment(b"n1") == 2
             await txn.insert(b"n9", b"")
             assert not sent(db)
@@ -119,7 +119,7 @@ async def random_call(txn, rng):
     reader = txn.unchecked if rng.random() < 0.2 else txn
     calls = [
         *[lambda: listed(reader.scan(low, high, **how))] * 3,
-        lambda: listed(reader.scan(low, **how)),
+        lambda: listed(reader.scan(start=low, **how)),
         lambda: reader.get(key),
         lambda: reader.get_many([key, low, high]),
         lambda: reader.count(low, high),

@@ -1,4 +1,4 @@
-"""Calls that seem to do something else warn before they act, and errors name the next step."""
+"""Calls that seem to do something else are refused before they act, and errors name the next step."""
 
 import gc
 import inspect
@@ -13,27 +13,43 @@ from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 from tests.client.calls.test_call_surface import KINDS, opened
 from tests.client.tables.issues import declare, issue
 
+RANGE_CALLS = {"scan", "scan_with_expiry", "count", "checksum", "estimate_size", "watch", "delete_range"}
+
+
+def refused_calls(calls):
+    """Gives a lone bound to every method that begins with ``start``, and returns their names."""
+    methods = inspect.getmembers(type(calls), inspect.isfunction)
+    names = {name for name, method in methods if list(inspect.signature(method).parameters)[1:2] == ["start"]}
+    for name in names:
+        for more in ({}, {"prefix": None}):
+            with pytest.raises(TypeError, match=f"of {name} .* prefix= .* start= "):
+                getattr(calls, name)(b"a/", **more)
+    return names
+
 
 @pytest.mark.parametrize("kind", ["raw", "view of raw", *KINDS])
-def test_a_range_delete_with_one_positional_bound_warns_first_and_keeps_its_meaning(kind):
+def test_a_lone_positional_bound_is_refused(kind):
     with opened(kind) as db:
-        with pytest.raises(flaredb.UsageWarning, match="write prefix=, or start="):
-            db.delete_range(b"a/", timeout=60)
-        assert db.count() == 1
-        with pytest.warns(flaredb.UsageWarning) as seen:
-            db.delete_range(b"a/")
-        assert ([each.filename for each in seen], db.count()) == ([__file__], 0)
-        db.delete_range(start=b"a/")
-        db.delete_range(b"a/", b"b")
-        db.delete_range(b"a/", end=None)
+        assert refused_calls(db) >= {"scan", "count", "delete_range"}
+        assert [db.count(start=b"a/"), db.count(b"a/", None), db.count(b"a/", end=b"z")] == [1, 1, 1]
         db.delete_range(b"a/1", prefix=b"a/")
+        assert db.count() == 1
+        db.delete_range(start=b"a/")
+        assert db.count() == 0
 
 
-async def test_so_does_that_of_asyncio():
+def test_snapshots_and_unchecked_reads_refuse_it():
+    with MemoryDatabase() as db:
+        for top in (db, db.view("v/")):
+            with top.snapshot() as moment, top.transaction() as txn:
+                assert refused_calls(top) | refused_calls(moment) | refused_calls(txn.unchecked) == RANGE_CALLS
+
+
+async def test_asyncio_refuses_it():
     async with AsyncMemoryDatabase() as db:
-        with pytest.warns(flaredb.UsageWarning) as seen:
-            await db.delete_range(b"a/")
-        assert seen[0].filename == __file__
+        for top in (db, db.view("v/")):
+            async with top.snapshot() as moment, top.transaction() as txn:
+                assert refused_calls(top) | refused_calls(moment) | refused_calls(txn) == RANGE_CALLS
         assert inspect.iscoroutinefunction(db.delete_range)
 
 
@@ -99,10 +115,10 @@ def test_every_public_error_can_be_imported_from_the_package():
                 assert getattr(flaredb, name) is getattr(module, name)
 
 
-@pytest.mark.parametrize("item", [{"id": 1, "name": "Ada"}, "DE"])
-def test_put_many_warns_before_it_takes_a_record_for_a_pair(item):
+@pytest.mark.parametrize("item", [{"id": 1, "name": "Ada"}, {"id": 1}, "DE", frozenset("ab")])
+def test_put_many_takes_no_record_for_a_pair(item):
     with MemoryDatabase() as db:
-        with pytest.raises(flaredb.UsageWarning, match="into a key and a value"):
+        with pytest.raises(TypeError, match="into a key and a value"):
             db.view("v/", "json").put_many([["k", 1], item])
         assert not db.count()
 

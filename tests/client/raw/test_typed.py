@@ -44,7 +44,7 @@ def test_every_call_takes_and_gives_objects(codec: Any, value: Any) -> None:
         db.put_many({"k/a": value, "z": value})
         assert db.get_dict(["z", "no"]) == {"z": value}
         assert list(db.scan(prefix="k/")) == [("k/a", value), ("k/é", value)]
-        assert list(db.scan("k/b", reverse=True, limit=1)) == [("z", value)]
+        assert list(db.scan(start="k/b", reverse=True, limit=1)) == [("z", value)]
         assert (db.get_and_delete("z"), db.get("z")) == (value, None)
         db.delete_many(["k/a"])
         db.delete("k/é")

@@ -60,7 +60,7 @@ def test_ranges_stay_inside_the_prefix(db, prefix):
     assert db.get(prefix + b"b") == b"3"
     assert dict(view.scan()) == dict(view.items()) == dict(view.scan("", "")) == rows
     assert list(view.scan(reverse=True, keys_only=True)) == ["b", "a/2", "a/1", ""]
-    assert (view.count(), view.count(prefix="a/"), view.count("a/2"), view.count(end="a/2")) == (4, 2, 2, 2)
+    assert (view.count(), view.count(prefix="a/"), view.count(start="a/2"), view.count(end="a/2")) == (4, 2, 2, 2)
     assert view.checksum() == db.checksum(prefix=prefix)
     assert ("a/2" in view, view["a/2"], "c" in view, view.get_many(["c", "b"])) == (True, None, False, [None, 3])
     for wrong in ({}, {"prefix": ""}, {"start": "a", "end": ""}, {"prefix": "a", "everything": True}):

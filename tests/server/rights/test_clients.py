@@ -44,14 +44,14 @@ def test_calls_inside_and_outside(rig, kind):
     assert a.increment(b"a/c/1") == 2
     assert (a.count(prefix=b"a/c/"), a.get(b"shared/1")) == (5, b"ours")
     assert len(list(a.scan(prefix=b"a/c/", reverse=True))) == 5
-    assert [key for key, _ in a.scan(b"a/c/", limit=2)] == [b"a/c/0", b"a/c/1"]
+    assert [key for key, _ in a.scan(start=b"a/c/", limit=2)] == [b"a/c/0", b"a/c/1"]
     for call in (
         lambda: a.get(b"b/1"),
         lambda: a.get_many([b"a/c/1", b"b/1"]),
         lambda: a.put(b"shared/ttl", b"", ttl=5),
         lambda: a.put_many({b"a/c/9": b"", b"b/1": b""}),
         lambda: list(a.scan(prefix=b"b/")),
-        lambda: list(a.scan(b"a/c/")),
+        lambda: list(a.scan(start=b"a/c/")),
         lambda: a.count(b"a/c/", b"c"),
         lambda: a.delete_range(prefix=b"shared/"),
         lambda: a.delete_range(everything=True),
@@ -68,7 +68,7 @@ def test_a_page_that_is_full_by_its_size_is_not_the_end_of_a_grant(rig, kind):
     db = getattr(rig, kind)("a")
     rows = [(b"a/large/%d" % number, bytes(600_000)) for number in range(4)]
     db.put_many(rows, timeout=HANG_S)
-    assert list(db.scan(b"a/large/", limit=4)) == rows
+    assert list(db.scan(start=b"a/large/", limit=4)) == rows
     assert list(db.scan(end=b"a/large0", reverse=True, limit=4)) == rows[::-1]
     assert db.get_dict(dict(rows)) == dict(rows)
     db.delete_many(dict(rows))
@@ -203,7 +203,7 @@ def test_a_client_sees_its_own_grants_as_they_are_in_force(rig):
 def test_a_scan_whose_limit_ends_inside_the_grant(rig, reverse):
     prefix = b"limit%d/" % reverse
     rig.rights("grant", "scanner", "--prefix", prefix.decode(), "--write")
-    db, bounds = rig.db("scanner"), (b"", prefix + b"z") if reverse else (prefix,)
+    db, bounds = rig.db("scanner"), (b"", prefix + b"z") if reverse else (prefix, None)
     db.put_many({prefix + b"%03d" % number: b"" for number in range(100)})
     for limit in (64, 65, 100):
         assert len(list(db.scan(*bounds, limit=limit, reverse=reverse))) == limit

@@ -48,4 +48,8 @@ def test_a_scan_over_regions_whose_limit_ends_inside_the_grant(url):
     with flaredb.open(url, timeout=HANG_S) as db:
         db.delete_range(prefix=b"app/")
         db.put_many({b"app/%c%d" % (letter, number): b"" for letter in b"Aaz" for number in range(5)})
-        assert len(list(db.scan(b"app/", limit=15))) == len(list(db.scan(b"", b"app0", limit=15, reverse=True))) == 15
+        assert (
+            len(list(db.scan(start=b"app/", limit=15)))
+            == len(list(db.scan(b"", b"app0", limit=15, reverse=True)))
+            == 15
+        )

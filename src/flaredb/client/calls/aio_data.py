@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from flaredb.client.calls.aio_scan import AsyncScan, Pending
-from flaredb.client.calls.usage import warns_of_lone_start
+from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.scan_spec import ScanSpec, check_scan
@@ -67,6 +67,7 @@ class AsyncReads:
         """The pairs of those keys that have a value, in the order of ``keys``. Otherwise like get_many."""
         return await self._run(self._operations.get_dict(keys, cf, timeout), timeout)
 
+    @refuses_lone_bound
     async def count(
         self,
         start: Buffer | None = None,
@@ -115,6 +116,7 @@ class AsyncReads:
         timeout: Timeout = None,
     ) -> AsyncIterator[bytes]: ...
 
+    @refuses_lone_bound
     def scan(
         self,
         start: Buffer | None = None,
@@ -131,8 +133,8 @@ class AsyncReads:
     ) -> AsyncIterator[Any]:
         """Iterate over (key, value) in [start, end) and with a prefix, in key order; with ``keys_only``, the keys.
 
-        The first argument is ``start``, not a prefix: write ``scan(prefix=b"a/")``. ``start_at`` begins the scan at a
-        key, and ``start_after`` just after it, in the scan's direction.
+        A lone positional bound raises TypeError, as in all calls on a range: write ``prefix=`` or ``start=``.
+        ``start_at`` begins the scan at a key, and ``start_after`` just after it, in the scan's direction.
 
         Rows are fetched lazily in pages, the next page while you use the current one. Splits and moves of regions do
         not disturb a scan. If ``end`` is None or b"", there is no upper bound. ``reverse`` returns the same rows in
@@ -246,7 +248,7 @@ class AsyncWrites(AsyncReads):
         """Remove many keys. This is atomic in a database or transaction, but not on raw data."""
         await self._change(self._operations.delete_many(keys, idempotent, cf, timeout), timeout)
 
-    @warns_of_lone_start
+    @refuses_lone_bound
     async def delete_range(
         self,
         start: Buffer | None = None,
@@ -263,7 +265,7 @@ class AsyncWrites(AsyncReads):
 
         An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
         usually a variable that was not set. To remove all keys, pass only ``everything=True``. To remove all keys
-        from one on, write ``start=``: a single positional argument looks like a prefix, and gets a UsageWarning.
+        from one on, write ``start=``: a lone positional bound looks like a prefix, and raises TypeError.
 
         ``in_batches``: makes a database delete the range's current keys in many transactions, each with its own
         ``timeout``. That works for any number of keys, even on TiKV, but is not atomic: after an error, call it again.

@@ -1,47 +1,34 @@
-"""Warns of calls that keep their documented meaning, although their author has probably meant something else."""
+"""Refuses arguments that would make a call use other data than its author has meant."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from functools import wraps
-from inspect import iscoroutinefunction
+from inspect import iscoroutinefunction, markcoroutinefunction
 from typing import Any, cast
 
-from flaredb.client.core.errors import UsageWarning
-from flaredb.values.errors import warn_caller
 
+def refuses_lone_bound[F: Callable[..., Any]](call: F) -> F:
+    """Decorator for a method with ``start`` and ``end``, which cannot see by itself what was passed by position."""
 
-def warn(text: str) -> None:
-    """Call this before acting, because a filter may raise the warning."""
-    warn_caller(text, UsageWarning)
-
-
-def warns_of_lone_start[F: Callable[..., Any]](delete_range: F) -> F:
-    """Decorator for ``delete_range``, which cannot see by itself whether ``start`` was passed by position."""
-
-    @wraps(delete_range)
+    @wraps(call)
     def checked(self: object, *bounds: Any, **named: Any) -> Any:
-        is_lone = len(bounds) == 1 and "end" not in named and named.get("prefix") is None
-        if is_lone and bounds[0] not in (None, b"", "", ()) and not named.get("everything"):  # those are errors
-            warn(
-                "the first argument of delete_range is the start of a range, not a prefix, so this call also deletes "
-                "all later keys: write prefix=, or start= if that is what you mean"
+        if len(bounds) == 1 and "end" not in named and named.get("prefix") is None:
+            raise TypeError(
+                f"one positional argument of {call.__name__} could be a prefix or the start of a range: write prefix= "
+                "for the keys that begin with it, or start= for all keys from it on"
             )
-        return delete_range(self, *bounds, **named)
+        return call(self, *bounds, **named)
 
-    @wraps(delete_range)
-    async def awaited(self: object, *bounds: Any, **named: Any) -> Any:
-        return await checked(self, *bounds, **named)
-
-    return cast(F, awaited if iscoroutinefunction(delete_range) else checked)
+    return cast(F, markcoroutinefunction(checked) if iscoroutinefunction(call) else checked)
 
 
 def checked_pairs(pairs: Iterable[Any]) -> Iterator[Any]:
-    """The items of ``pairs``, with a warning for those that only happen to have two parts."""
+    """The items of ``pairs``. Errors: TypeError for one that could only happen to have two parts."""
     for pair in pairs:
-        if type(pair) is not tuple and isinstance(pair, (str, dict, set)) and len(pair) == 2:
-            warn(
-                f"put_many splits this {type(pair).__name__} into a key and a value: pass (key, value) tuples, or one "
-                "dict from keys to values"
+        if type(pair) is not tuple and isinstance(pair, str | bytes | Mapping | Set):
+            raise TypeError(
+                f"put_many cannot split a {type(pair).__name__} into a key and a value: pass (key, value) tuples, or "
+                "one dict from keys to values"
             )
         yield pair

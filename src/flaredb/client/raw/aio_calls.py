@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 from flaredb.client.calls.aio_data import AsyncWrites
+from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.operations import Operations
@@ -48,6 +49,7 @@ class AsyncCalls(AsyncRunner, AsyncWrites, Viewing):
                 raise
         return time.perf_counter() - began
 
+    @refuses_lone_bound
     async def checksum(
         self,
         start: Buffer | None = None,
@@ -63,6 +65,7 @@ class AsyncCalls(AsyncRunner, AsyncWrites, Viewing):
         """
         return await self._run(self._operations.checksum(start, end, prefix, timeout), timeout)
 
+    @refuses_lone_bound
     async def watch(
         self,
         start: Buffer | None = None,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 from flaredb.client.calls.sync_data import SyncWrites
+from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.operations import Operations
@@ -48,6 +49,7 @@ class SyncCalls(SyncRunner, SyncWrites, Viewing):
                 raise
         return time.perf_counter() - began
 
+    @refuses_lone_bound
     def checksum(
         self,
         start: Buffer | None = None,
@@ -63,6 +65,7 @@ class SyncCalls(SyncRunner, SyncWrites, Viewing):
         """
         return self._run(self._operations.checksum(start, end, prefix, timeout), timeout)
 
+    @refuses_lone_bound
     def watch(
         self,
         start: Buffer | None = None,

@@ -13,7 +13,7 @@ from operator import methodcaller
 from typing import Any, Literal, Unpack, overload
 
 from flaredb.client.calls.aio_paging import read_page
-from flaredb.client.calls.usage import checked_pairs, warns_of_lone_start
+from flaredb.client.calls.usage import checked_pairs, refuses_lone_bound
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import (
     ConflictError,
@@ -84,6 +84,7 @@ class TypedReads[K, V](AsyncTypedDictReads[K, V]):
         left: float | None = await self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
 
+    @refuses_lone_bound
     async def count(
         self,
         start: K | None = None,
@@ -129,6 +130,7 @@ class TypedReads[K, V](AsyncTypedDictReads[K, V]):
         **raw: Unpack[RawOptions],
     ) -> AsyncIterator[K]: ...
 
+    @refuses_lone_bound
     def scan(
         self,
         start: K | None = None,
@@ -286,7 +288,7 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Remove many keys. On a raw client that is not atomic."""
         await self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
-    @warns_of_lone_start
+    @refuses_lone_bound
     async def delete_range(
         self,
         start: K | None = None,
@@ -301,8 +303,7 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
 
         An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
-        ``in_batches``: in many transactions, as the database does it. A single positional argument is ``start``, and
-        gets a UsageWarning.
+        ``in_batches``: in many transactions, as the database does it. A lone positional bound raises TypeError.
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)

@@ -8,6 +8,7 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
+from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import RangeChecksum, RangeSize
 from flaredb.client.views.aio_calls import TypedReads, TypedWrites
@@ -83,6 +84,7 @@ class View[K, V](TypedWrites[K, V]):
         """A nested view, whose ``prefix`` is appended to this view's. Without ``codec``, it uses this view's."""
         return View(self.raw, self._coding.below(prefix, codec))
 
+    @refuses_lone_bound
     async def checksum(
         self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: Timeout = None
     ) -> RangeChecksum:
@@ -90,6 +92,7 @@ class View[K, V](TypedWrites[K, V]):
         result: RangeChecksum = await self.raw.checksum(*self._coding.range(start, end, prefix), timeout=timeout)
         return result
 
+    @refuses_lone_bound
     async def estimate_size(
         self, start: K | None = None, end: K | None = None, *, prefix: K | None = None, timeout: Timeout = None
     ) -> RangeSize:
@@ -99,6 +102,7 @@ class View[K, V](TypedWrites[K, V]):
         size: RangeSize = await self.raw.estimate_size(*self._coding.range(start, end, prefix), timeout=timeout)
         return size
 
+    @refuses_lone_bound
     async def watch(
         self,
         start: K | None = None,

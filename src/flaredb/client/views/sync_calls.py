@@ -13,7 +13,7 @@ from operator import methodcaller
 from typing import Any, Literal, Unpack, overload
 
 from flaredb.client.calls.sync_paging import read_page
-from flaredb.client.calls.usage import checked_pairs, warns_of_lone_start
+from flaredb.client.calls.usage import checked_pairs, refuses_lone_bound
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import (
     ConflictError,
@@ -82,6 +82,7 @@ class TypedReads[K, V](TypedDictReads[K, V]):
         left: float | None = self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
 
+    @refuses_lone_bound
     def count(
         self,
         start: K | None = None,
@@ -127,6 +128,7 @@ class TypedReads[K, V](TypedDictReads[K, V]):
         **raw: Unpack[RawOptions],
     ) -> Iterator[K]: ...
 
+    @refuses_lone_bound
     def scan(
         self,
         start: K | None = None,
@@ -284,7 +286,7 @@ class TypedWrites[K, V](TypedReads[K, V], TypedDictWrites[K, V]):
         """Remove many keys. On a raw client that is not atomic."""
         self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
-    @warns_of_lone_start
+    @refuses_lone_bound
     def delete_range(
         self,
         start: K | None = None,
@@ -299,8 +301,7 @@ class TypedWrites[K, V](TypedReads[K, V], TypedDictWrites[K, V]):
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
 
         An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
-        ``in_batches``: in many transactions, as the database does it. A single positional argument is ``start``, and
-        gets a UsageWarning.
+        ``in_batches``: in many transactions, as the database does it. A lone positional bound raises TypeError.
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)

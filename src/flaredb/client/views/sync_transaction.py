@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
+from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.views.sync_calls import Ttl, TypedReads, TypedWrites
 from flaredb.lazy_types import lazy_types
 
@@ -36,6 +37,7 @@ class TypedSnapshot[K, V](TypedReads[K, V]):
         """As Snapshot's."""
         return self._calls.ts
 
+    @refuses_lone_bound
     def scan_with_expiry(
         self,
         start: K | None = None,

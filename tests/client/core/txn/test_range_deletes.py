@@ -156,7 +156,7 @@ def test_it_loses_no_update_of_a_key_that_it_has_read(isolation, read):
 def test_with_snapshot_isolation_reads_elsewhere_do_not_make_it_read_the_range():
     db = filled(isolation="snapshot", options=ClientOptions(transaction_bytes_max=500))
     with db.transaction() as txn:
-        assert (txn.get(b"a"), txn.count(b"s"), txn.get(b"z")) == (b"1", 1, b"1")
+        assert (txn.get(b"a"), txn.count(start=b"s"), txn.get(b"z")) == (b"1", 1, b"1")
         txn.delete_range(prefix=b"r/")
     assert db.count() == 2
 

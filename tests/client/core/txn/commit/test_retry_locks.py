@@ -44,7 +44,7 @@ def write(db, key, deletes=False):
 
 READS = {
     "scan": lambda txn: list(txn.scan(prefix=b"r/")),
-    "reverse": lambda txn: list(txn.scan(b"r/", reverse=True)),
+    "reverse": lambda txn: list(txn.scan(start=b"r/", reverse=True)),
     "count": lambda txn: txn.count(prefix=b"r/"),
     "all": lambda txn: txn.count(),
     "get_many": lambda txn: txn.get_many(KEYS),

@@ -22,7 +22,7 @@ READS = {
     "get_dict": (lambda db: list(db.get_dict([b"k002", b"none", b"k001"])), [b"k002", b"k001"]),
     "page": (lambda db: db.page(b"k", limit=2).records, [(b"k000", b"v"), (b"k001", b"v")]),
     "reverse": (lambda db: db.page(limit=1, reverse=True).records, [(b"k199", b"v")]),
-    "scan": (lambda db: list(db.scan(b"k1", limit=2, keys_only=True)), [b"k100", b"k101"]),
+    "scan": (lambda db: list(db.scan(start=b"k1", limit=2, keys_only=True)), [b"k100", b"k101"]),
     "long get_many": (lambda db: db.get_many(ROWS), [b"v"] * 200),
     "view": (lambda db: db.view(b"k19").page(limit=1).records, [(b"0", b"v")]),
 }

@@ -170,7 +170,7 @@ def test_the_locks_of_a_client_that_died_are_resolved(options):
     for steps in range(3, 12):
         clock = Clock()
         db = MemoryDatabase(MemoryStore(clock))
-        watch, dying = db.watch(b"m"), MemoryDatabase(db.store, options=options)
+        watch, dying = db.watch(start=b"m"), MemoryDatabase(db.store, options=options)
         txn = dying.transaction()
         txn.put_many(dict.fromkeys(KEYS, b"new"))
         with suppress(Dies):
