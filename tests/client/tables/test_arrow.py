@@ -12,7 +12,7 @@ import pytest
 
 import flaredb
 from flaredb import tuples
-from flaredb.errors import CodecError, ConversionWarning, TableWarning
+from flaredb.errors import CodecError, ConversionWarning
 from flaredb.testing import AsyncMemoryDatabase
 from tests.client.tables.issues import declare, issue
 from tests.client.tables.test_load import Note, table_of
@@ -106,12 +106,17 @@ def test_an_id_that_pandas_has_rounded_is_refused(orders):
     assert list(orders.scan()) == ORDERS
 
 
-def test_a_guess_and_a_field_without_a_column_warn(db):
+def test_a_guess_warns(db):
     with pytest.warns(ConversionWarning, match="read as JSON"):
         table_of(db, int | str).load(pa.table({"id": [1], "a": ["12"]}))
+
+
+def test_a_field_without_a_column_is_refused(db):
     kind = pydantic.create_model("It", id=int, __config__={"extra": "allow"})
-    with pytest.warns(TableWarning, match="such as a,"):
-        db.table("it", kind, key="id").to_arrow()
+    (table := db.table("it", kind, key="id")).put_many([kind(id=1), kind(id=2, a=3)])
+    assert table.to_arrow(end=2).to_pylist() == [{"id": 1}]
+    with pytest.raises(CodecError, match="extra field a,"):
+        table.to_arrow()
 
 
 def test_types_that_arrow_lacks_are_refused(db):
@@ -166,8 +171,8 @@ def test_what_python_would_change_is_refused(db, kind, column, cause):
 def test_a_column_that_no_type_holds_is_text_and_loads_back(db, values):
     table = table_of(db, type(values[0]))
     table.load({"id": n, "a": value} for n, value in enumerate(values))
-    with pytest.warns(TableWarning, match="column a .* is text"):
-        data = table.to_arrow()
+    data = table.to_arrow()
+    assert pa.types.is_string(data["a"].type) or pa.types.is_large_string(data["a"].type)
     table.drop()
     table.load(data)
     assert [it.a for it in table.scan()] == values

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode
+from copy import copy
 from dataclasses import make_dataclass
 from datetime import date, time
 from decimal import Decimal
@@ -13,6 +14,7 @@ import pydantic
 import pytest
 
 from flaredb.errors import CodecError, TableWarning
+from flaredb.tuples import pack
 from tests.client.tables.test_contract import LAYOUT, program
 
 Size, Inserted = Enum("Size", "S L"), Enum("Size", "S M L")
@@ -53,16 +55,21 @@ def test_programs_that_store_the_same_json_share_a_table(db, value, upgrades):
         (Rights, Rights(3), Flag("Rights", "READ ADMIN WRITE")),
     ],
 )
-def test_a_value_that_would_be_read_as_another_is_reported(db, before, value, after, upgrades):
+def test_a_value_that_would_be_read_as_another_is_refused(db, before, value, after, upgrades):
     old, new = store(db, before, value), model(db, after, *upgrades)
-    with pytest.warns(TableWarning, match="is misread"):
-        new.get(1)
+    for call in (lambda: new.get(1), new.page, lambda: new.update(1, copy), lambda: new.update_range(copy)):
+        with pytest.raises(CodecError, match="is misread"):
+            call()
+    errors = []
+    assert list(new.scan(on_invalid=errors.append)) == []
+    assert [error.data for error in errors] == [db[LAYOUT.rows + pack((1,))]]
     with pytest.raises(CodecError, match="is misread") if upgrades else pytest.warns(TableWarning):
         new.build_indexes()
     with pytest.raises(CodecError, match="is misread"):
         new.redefine()
     assert "is misread" in new.check().problems[0]
     assert old.get(1).it == value
+    assert new.delete(1)
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from uuid import UUID
 import pytest
 
 import flaredb
-from flaredb.errors import IndexNotReadyError, TableError, TableWarning, UniqueError
+from flaredb.errors import CodecError, IndexNotReadyError, TableError, TableWarning, UniqueError
 from flaredb.tuples import pack
 from tests.client.tables.accounts import account, accounts
 from tests.client.tables.test_changes import one_batch
@@ -147,7 +147,7 @@ def test_stored_encodings_are_compared_with_the_class(db):
     table.put(parcel := table.get(1))
     table.build_indexes()
     assert (parcel.size.name, parcel.seals, list(db.scan())) == ("L", {"a": b"\xff"}, stored)
-    with pytest.warns(TableWarning, match="stores L as 2"):
+    with pytest.raises(CodecError, match="stores L as 2"):
         parcels(db, "S M L").get(1)
 
 

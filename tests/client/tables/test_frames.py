@@ -14,7 +14,6 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from flaredb.errors import TableWarning
 from flaredb.recipes import Cache
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck, pa, pd, pl
@@ -204,11 +203,10 @@ def test_decimals_have_no_more_digits_than_they_need(db, monkeypatch, values, di
     assert table.to_arrow(limit=0)["a"].type == column.type
 
 
-def test_a_quotient_that_is_not_rounded_is_named_and_widens_only_its_own_results(db):
+def test_a_quotient_that_is_not_rounded_widens_only_its_own_results(db):
     table = table_of(db, Decimal)
     table.load([{"id": 1, "a": Decimal("19.99")}, {"id": 2, "a": Decimal(100) / 3}])
-    with pytest.warns(TableWarning, match="26 places"):
-        assert table.to_arrow()["a"].to_pylist() == [Decimal("19.99"), Decimal(100) / 3]
+    assert table.to_arrow()["a"].to_pylist() == [Decimal("19.99"), Decimal(100) / 3]
     assert table.to_arrow(1)["a"].type == pa.decimal128(18, 2)
 
 

@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import warnings
 from dataclasses import field, make_dataclass, replace
 from datetime import datetime
 from itertools import count
@@ -35,7 +34,7 @@ MASS, TO_MASS = ("mass", int, 0), {"mass": TO_GRAMS["grams"], "kilos": None}
 DOUBLED = {"kilos": lambda row: row["kilos"] * 2}
 
 
-def test_no_write_raises_the_version_if_the_upgrade_fails_on_most_rows(db):
+def test_no_write_raises_the_version_if_the_upgrade_fails_on_a_row(db):
     old, kind = program(db, [KILOS])
     old.put_many(map(kind, range(120)))
     (new, kind), stored = program(db, [GRAMS], {"grams": lambda row: 1 // (row["id"] < 59)}), list(db.scan())
@@ -51,16 +50,17 @@ def test_no_write_raises_the_version_if_the_upgrade_fails_on_most_rows(db):
             call(new.within(txn))
     assert list(db.scan()) == stored
     old.delete_range(start=60)
-    with pytest.raises(CodecError, match="keeps version 1"):
-        new.build_indexes()
-    with pytest.warns(TableWarning, match=r"although 1 of 60 rows do not fit.*row \(59\)"):
-        new.put(kind(500))
-    new.put(kind(501))
-    assert len(new.check().problems) == 1
+    for call in (new.build_indexes, lambda: new.put(kind(500))):
+        with pytest.raises(CodecError, match=r"row \(59\).*keeps version 1"):
+            call()
+    assert len(list(old.scan())) == 60
+    new.delete(59)
+    new.put(kind(500))
+    assert new.check()
 
 
 @pytest.mark.parametrize("timeout", [None, 1000])
-def test_a_write_ends_its_trial_in_time_and_a_build_tries_all_rows(db, monkeypatch, timeout):
+def test_a_write_without_time_for_all_rows_leaves_the_version_to_a_build(db, monkeypatch, timeout):
     def slow_clock(trial, *given):
         init(trial, *given)
         trial._now_ms = count(trial._now_ms(), 2500 if timeout else 50).__next__
@@ -74,8 +74,11 @@ def test_a_write_ends_its_trial_in_time_and_a_build_tries_all_rows(db, monkeypat
     new, kind = program(db, [GRAMS], {"grams": lambda row: 1 // (299 - row["id"])})
     with pytest.raises(CodecError, match="keeps version 1"):
         new.build_indexes()
-    with pytest.warns(TableWarning, match=r"only 1\d\d rows"), db.transaction() as txn:
+    with db.transaction() as txn, pytest.raises(TableError, match=r"only 1\d\d rows: call build_indexes"):
         new.within(txn).put(kind(500), timeout=timeout)
+    old.delete(299)
+    new.build_indexes()
+    new.put(kind(500))
     assert new.get(500) == kind(500)
 
 
@@ -157,8 +160,7 @@ def test_an_index_that_the_release_could_not_use_is_reported(db, fields, text):
     old.put_many([kind(1, AWARE), kind(2, NAIVE if fields else AWARE)])
     new, _ = program(db, fields, {})
     assert text in new.check_upgrade().problems[0]
-    with pytest.warns(TableWarning, match=text):
-        new.build_indexes()
+    new.build_indexes()
     new.drop_index("at")
     assert new.check_upgrade()
 
@@ -223,7 +225,7 @@ FAVORITES, LIKES = ("favorites", int), ("likes", int, 0)
 @pytest.mark.parametrize(
     ("before", "value", "after", "upgrade", "lost"),
     [
-        (FAVORITES, 250, [LIKES], None, "favorites"),
+        ((*FAVORITES, 0), 250, [LIKES], None, "favorites"),
         (FAVORITES, 250, [LIKES], {}, "favorites"),
         (FAVORITES, 250, [("token", UUID, field(default_factory=uuid4))], {}, "favorites"),
         (FAVORITES, 250, [LIKES], {"hearts": lambda row: row["favorites"], "favorites": None}, "hearts"),
@@ -240,15 +242,20 @@ FAVORITES, LIKES = ("favorites", int), ("likes", int, 0)
         (FAVORITES, 250, [LIKES, NOTE], lambda row: {"id": row["id"], "likes": 2 * row["favorites"]}, None),
     ],
 )
-def test_a_trial_warns_of_a_stored_value_that_would_read_as_a_default(db, before, value, after, upgrade, lost):
+def test_a_stored_value_that_would_read_as_a_default_fails_a_trial(db, before, value, after, upgrade, lost):
     old, kind = program(db, [before])
     old.put(kind(1, value))
-    new, _ = program(db, after, *[upgrade] * (upgrade is not None))
+    (new, _), stored = program(db, after, *[upgrade] * (upgrade is not None)), list(db.scan())
+    text = f"has a value of {lost} that nothing reads"
     for check in (new.check_upgrade, new.check):
-        with warnings.catch_warnings(record=True, action="always", category=TableWarning) as caught:
-            warnings.filterwarnings("ignore", ".*default_factory")
-            assert check(), "the field may be dropped on purpose"
-        assert [f"value of {lost} in 1 of the rows" in str(each.message) for each in caught] == [True] * bool(lost)
+        assert [text in each for each in check().problems if "default_factory" not in each] == [True] * bool(lost)
+    if not lost:
+        new.build_indexes()
+    elif upgrade is not None:
+        for call in (new.build_indexes, new.redefine, lambda: new.rewrite("save"), lambda: new.update(1, replace)):
+            with pytest.raises(CodecError, match=f"({text}|default_factory).* keeps version 1"):
+                call()
+        assert list(db.scan()) == stored
 
 
 def test_a_value_that_an_alias_reads_is_not_lost(db):

@@ -6,6 +6,7 @@ import time
 from dataclasses import dataclass, field, make_dataclass, replace
 from datetime import date
 from decimal import Decimal
+from functools import partial
 from itertools import count
 from threading import Lock
 from typing import Any
@@ -253,7 +254,7 @@ def holding(part):
 @pytest.mark.thorough
 @pytest.mark.parametrize("library", ["dataclass", "msgspec", "pydantic"])
 @pytest.mark.parametrize("is_nested", [False, True])
-def test_a_default_that_changes_warns_until_it_is_saved(db, library, is_nested):
+def test_a_default_that_changes_is_refused_until_it_is_saved(db, library, is_nested):
     def declared(name, kind, factory):
         part, first = with_factory(library, kind, factory), make_dataclass("Part", [("id", int)])
         before = holding(first)(1, [first(1)]) if is_nested else first(1)
@@ -262,10 +263,10 @@ def test_a_default_that_changes_warns_until_it_is_saved(db, library, is_nested):
 
     for name, kind, factory in [("a", UUID, uuid4), ("b", date, date.today), ("c", int, lambda: int(time.time()))]:
         table = declared(name, kind, factory)
-        with pytest.warns(
-            flaredb.errors.TableWarning, match=f"lacks the field {'parts.' * is_nested}new, .* call rewrite"
-        ):
-            table.get(1)
+        for read in (partial(table.get, 1), table.page):
+            with pytest.raises(CodecError, match=f"lacks the field {'parts.' * is_nested}new, .* call rewrite"):
+                read()
+        assert "default_factory" in table.check().problems[0]
         table.rewrite("fill")
         assert table.get(1) == table.get(1)
     assert "1970" in repr(declared("epoch", date, lambda: date(1970, 1, 1)).get(1))

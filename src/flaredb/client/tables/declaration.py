@@ -42,7 +42,7 @@ CONFIRM_AGAIN_S = 1
 VERSION_TRUSTED_S = 10
 """Readers that met a row of a version assume for so long that nobody rolls it back and declares it anew."""
 
-_SAVE = "call rewrite(name) once, which saves a value in each row"
+_SAVE = "call rewrite(name) with a new name, which saves a value in each row"
 CHANGING = "gets other values at each upgrade from version {}: " + _SAVE
 
 
@@ -437,7 +437,7 @@ class Declaration[R]:
             else:
                 record = self.record(key, json := self._upgraded_json(key, data))
             if type(record) is not kind:
-                self.warn_of_factories(record, json)
+                self._check_stable(key, record, json)
             return record
         except CodecError as error:
             error.data = data
@@ -456,9 +456,9 @@ class Declaration[R]:
         except Exception as error:
             at = min(len(records), len(rows) - 1)
             raise self._invalid(keys[at], rows[at], self.records, error) from error
-        for record, row in zip(records, rows, strict=True) if set(map(type, records)) != {kind} else ():
+        for key, record, row in zip(keys, records, rows, strict=True) if set(map(type, records)) != {kind} else ():
             if type(record) is not kind:
-                self.warn_of_factories(record, row)
+                self._check_stable(key, record, row)
         return records
 
     def _upgraded_json(self, key: bytes | None, data: bytes) -> bytes:
@@ -469,14 +469,19 @@ class Declaration[R]:
         if row is not stored and row != self.upgraded(key, version, stored):
             raise self.layout.unfit(key, CHANGING.format(version))
         if why := self.misread(version, stored, row):
-            warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
+            raise self.layout.unfit(key, why)
         return msgspec.json.encode(row)
 
-    def warn_of_factories(self, record: R, json: bytes) -> None:
-        """Warn if the next read of this row would give another record."""
-        if path := changing_default(record, json, self.records.decode):
-            why = f"lacks the field {path}, whose default_factory gives a changing value: {_SAVE}"
-            warn_caller(f"a row of table {self.layout.name!r} {why}", TableWarning)
+    def unstable(self, record: R, json: bytes) -> str:
+        """The rest of a sentence about a row whose next read would give another record, or ""."""
+        path = changing_default(record, json, self.records.decode)
+        return f"lacks the field {path}, whose default_factory gives a changing value: {_SAVE}" if path else ""
+
+    def _check_stable(self, key: bytes | None, record: R, json: bytes) -> None:
+        if why := self.unstable(record, json):
+            error = self.layout.unfit(key, why)
+            error.data = json
+            raise error
 
 
 def as_tuple(values: Any) -> tuple[Any, ...]:

@@ -9,8 +9,9 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
+from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Row, shown_key
+from flaredb.client.tables.stored import Row
 from flaredb.values.comparing import field_names
 from flaredb.values.models import is_model
 
@@ -71,12 +72,15 @@ class LostValues:
         records = self._declared.records
         return records._row(records.decode(msgspec.json.encode(self._declared.versions.row(version, row))))
 
-    def suspicions(self) -> list[str]:
-        """A description of each field that may be lost in this way."""
+    def errors(self) -> list[CodecError]:
+        """One for each field that would be lost in this way."""
         return [
-            f"nothing reads the stored value of {'.'.join(path)} in {self._rows[path]:,} of the rows, such as "
-            f"{shown_key(key)}, which get the default of {', '.join(map('.'.join, defaults)):.200}: if the field was "
-            "renamed, copy its value in an upgrade; otherwise let an upgrade map its name to None, or set the others"
+            self._declared.layout.unfit(
+                key,
+                f"has a value of {'.'.join(path)} that nothing reads ({self._rows[path]:,} of the rows do), and gets "
+                f"the default of {', '.join(map('.'.join, defaults)):.200}: if the field was renamed, copy its value "
+                "in an upgrade; otherwise let an upgrade map its name to None, or set the other fields",
+            )
             for path, (key, defaults) in self._examples.items()
             if path not in self._read
         ]

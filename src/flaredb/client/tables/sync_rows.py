@@ -38,6 +38,9 @@ class Change(msgspec.Struct):
     error: CodecError | None = None
     """Why the row cannot be decoded or upgraded. Then ``old`` is as stored, and can only be replaced or deleted."""
 
+    misread: CodecError | None = None
+    """Why the class cannot update a row of its own version. Another class may convert it."""
+
     version: int | None = None
     """Of ``new``, if that is an older one. Only complete indexes hold such a row: a build upgrades it first."""
 
@@ -100,8 +103,8 @@ class Rows[R]:
             if data is None:
                 self.changes[key] = Change(None, None, None, None)
             else:
-                row, error = self._upgraded(key, data)
-                self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error)
+                row, error, misread = self._upgraded(key, data)
+                self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error, misread)
         if upgraded.version > self.definition.version or purpose == "redefine":
             unreadable = {change.error is not None for change in self.changes.values() if change.data is not None}
             if purpose == "delete" and unreadable == {True}:
@@ -119,18 +122,20 @@ class Rows[R]:
         )
         return self._stored if is_settled and (self._has_admitted or self._stored == self._declared.assumed) else None
 
-    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None]:
+    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None, CodecError | None]:
+        """``old``, ``error`` and ``misread`` of a Change."""
         declared = self._declared
         stored: Row = {}
         try:
             version, stored = self._layout.versioned_row(key, data)
-            if version == declared.versions.current:
-                return stored, None
             row = declared.upgraded(key, version, stored)
+            misread = self._layout.unfit(key, why) if (why := declared.misread(version, stored, row)) else None
+            if version == declared.versions.current:
+                return row, None, misread
             declared.record(key, msgspec.json.encode(row))  # or a faulty upgrade would be saved
         except CodecError as error:
-            return stored, error
-        return row, None
+            return stored, error, None
+        return stored if misread else row, misread, None
 
     def redefine(self, new: Definition) -> None:
         """Replace the definition that was read. Errors: ConflictError."""
@@ -151,6 +156,7 @@ class Rows[R]:
         self,
         convert: Callable[[bytes, Row], tuple[Row, R] | None],
         more: Callable[[Keys], Keys] | None = None,
+        by_other_class: bool = False,
     ) -> dict[bytes, R]:
         """Set the changes of all rows that were read, except where ``convert`` gives None. They keep their expiry.
 
@@ -163,8 +169,8 @@ class Rows[R]:
             begun = len(made)
             for key in keys:
                 change = self.changes[key]
-                if change.error is not None:
-                    raise change.error
+                if error := change.error or (None if by_other_class else change.misread):
+                    raise error
                 if change.old is not None and (result := convert(key, change.old)) is not None:
                     made.append((self._declared.key_of(result[0]), result[0], change.ttl, result[1]))
                     change.new = None

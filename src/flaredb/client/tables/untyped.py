@@ -96,8 +96,8 @@ class StoredRows(Rows[VersionedRow]):
         change = self.changes[key]
         change.version, change.new = None if version == self.definition.version else version, row
 
-    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, None]:
-        return self._layout.row(key, data), None
+    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, None, None]:
+        return self._layout.row(key, data), None, None
 
     async def _admit(self, *_arguments: Any, **_named: Any) -> None:
         version, changes = self.definition.version, self.changes.values()
