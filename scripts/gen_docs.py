@@ -303,14 +303,14 @@ All are subclasses of `ClientError`, and have these attributes:
 | error | raised when |
 | --- | --- |
 | `TypeError`, `ValueError` | An argument is invalid. Nothing was sent. |
+| `RuntimeError` | The function of `run_transaction` \
+[writes outside its transaction](transactions.md#writes-outside-the-transaction). Nothing was sent. |
 | `flaredb.errors.ConfigError` | `open` or `connect` gets an address or option that cannot work, or a \
 [directory that cannot hold a database](directory.md#if-something-happens-to-its-files). |
 | `flaredb.errors.LeaseLostError` | {lease_lost} |
 
 If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
-`flaredb.errors.SelfConflictWarning` is a warning: the function of `run_transaction` has
-[written outside its transaction](../transactions.md#read-decide-and-write), and so made that transaction fail.
 `flaredb.errors.TableWarning` says that a declared `Unique` is not enforced yet, that a primary key has `None`,
 that a row gets a changing default, or that a range delete takes rows with `None`.
 `flaredb.errors.ConversionWarning` says that a value was written, but

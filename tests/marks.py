@@ -16,7 +16,3 @@ def nightly_after(count, cases):
 def soak_except(kept, cases):
     """Parameters of a nightly test, of which all but those ``kept`` are left to `make soak`."""
     return [pytest.param(case, marks=[pytest.mark.soak] * (case not in kept)) for case in cases]
-
-
-conflicts_with_itself = pytest.mark.filterwarnings("ignore::flaredb.errors.SelfConflictWarning")
-"""For a test whose function of run_transaction plays the other writer."""

@@ -46,7 +46,7 @@ def make_app(name: str) -> FastAPI:
         while True:
             try:
                 await work()
-            except (ClientError, LeaseLostError):
+            except ClientError, LeaseLostError:
                 await asyncio.sleep(0.1)  # retry: the cluster is electing a leader, or another instance took over
 
     async def pack(txn: aio.Transaction, job: Job) -> None:

@@ -11,7 +11,8 @@ from flaredb.model.outcomes import Cause, NotSent, ResponseLost
 from flaredb.testing import MemoryClient, MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.txn import reads
-from tests.marks import conflicts_with_itself, quick_first
+from tests.marks import quick_first
+from tests.rivals import as_rival
 
 ROWS = {b"row/%05d" % number: b"" for number in range(6_000)}
 BLAME = ("no answer from", "answer lost", "unreachable", "cannot be reached")
@@ -92,14 +93,14 @@ def test_ranges_that_are_deleted_key_by_key_or_summed(store, monkeypatch):
 
 
 @pytest.mark.parametrize("timeout_ms", quick_first(2, range(1_500, 2_700, 150)))
-@conflicts_with_itself
 def test_conflicts_are_named_at_whichever_step_the_time_ends(store, timeout_ms):
     numbers = itertools.count()
 
     def work(txn):
         txn.count(prefix=b"n/")
         answer_ms, store.answer_ms = store.answer_ms, 0
-        db.put(b"n/%d" % next(numbers), b"")
+        with as_rival():
+            db.put(b"n/%d" % next(numbers), b"")
         store.answer_ms = answer_ms
         txn.put(b"sum", b"")
 

@@ -16,7 +16,6 @@ from flaredb.txn import reads
 from flaredb.txn.commands import CountKeys, KvScan, RangeQuery, TxnHeartBeat
 from tests.client.stepping import Stepped
 from tests.client.test_deadlines import Timed, failure_of
-from tests.marks import conflicts_with_itself
 
 KEYS = [b"k%03d" % number for number in range(800)]
 ENDS = [KEYS[0], KEYS[-1]]
@@ -143,7 +142,6 @@ def test_a_scan_that_stops_early_loses_no_row(db, reverse, gap):
         assert list(txn.scan(keys_only=True, reverse=reverse, limit=7)) == expected[:7]
 
 
-@conflicts_with_itself
 @pytest.mark.parametrize("conflicts", [1, 1_000])
 def test_long_attempts_are_repeated_but_not_for_ever(db, conflicts):
     attempts = itertools.count(1)

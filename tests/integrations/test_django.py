@@ -16,7 +16,6 @@ import pytest
 import flaredb
 from flaredb.errors import ConfigError, UndeterminedError
 from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryClient, MemoryDatabase
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 from tests.recipes.test_lost_answers import Lossy
 
@@ -218,7 +217,6 @@ def backend(location, **options):
 
 
 @only_database
-@conflicts_with_itself
 def test_incr_in_a_database_does_not_revive_a_counter_that_is_deleted_meanwhile(cache, db, monkeypatch):
     cache.set("n", 5, 60)
     kind = type(db.transaction())

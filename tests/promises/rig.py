@@ -2,13 +2,11 @@
 
 import asyncio
 import re
-import warnings
 from contextlib import asynccontextmanager
 
 import pytest
 
 from flaredb import aio
-from flaredb.client.core.errors import SelfConflictWarning
 from flaredb.client.core.steps import AskStore
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import ClientError
@@ -143,7 +141,6 @@ class Rig:
         with self.world, patched(self._is_on), pytest.MonkeyPatch.context() as patch:
             # or readers wait 20 s for each test
             patch.setattr("flaredb.client.core.txn.commit.protocol.LOCK_TTL_MS", 3_000)
-            warnings.simplefilter("ignore", SelfConflictWarning)  # tests make their rivals within transactions
             self.cluster.start()
             self.world.run_until(HANG_S * SECOND, self.cluster.is_formed)
             self.cluster.wire = StoreCalls(self.cluster, "wire")._links

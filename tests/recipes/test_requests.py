@@ -8,7 +8,6 @@ from random import Random
 
 import pytest
 
-from flaredb.errors import SelfConflictWarning
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
 from flaredb.txn import taking
@@ -120,7 +119,7 @@ def test_a_chosen_job_is_claimed_once_if_a_request_or_its_response_is_lost(db, i
     assert worker.count() == jobs - 1
 
 
-def test_a_busy_worker_that_claims_inside_a_transaction_is_told_of_its_own_conflict(db):
+def test_a_busy_worker_cannot_claim_inside_a_transaction(db):
     def work(txn):
         txn.get(b"a")
         if job := worker.claim(0):
@@ -128,8 +127,10 @@ def test_a_busy_worker_that_claims_inside_a_transaction_is_told_of_its_own_confl
 
     backlog(db, 12)
     worker = busy_worker(db)
-    with pytest.warns(SelfConflictWarning):
+    before = worker.stats().running
+    with pytest.raises(RuntimeError, match="outside its transaction"):
         db.run_transaction(work)
+    assert worker.stats().running == before
 
 
 def test_a_claim_that_has_found_no_job_cannot_take_one_late(db):

@@ -27,6 +27,7 @@ import flaredb
 from flaredb.client.calls.sync_data import SyncWrites
 from flaredb.client.core.errors import partial_write
 from flaredb.client.core.limits import in_seconds
+from flaredb.client.core.txn.commit.outside_writes import repeatable
 from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.naming import is_spelled_as_path, path_of
 from flaredb.client.raw.sync_calls import SyncCalls
@@ -115,6 +116,7 @@ class FlareDBCache(BaseCache):
         return None if seconds is None else float(in_seconds(seconds))
 
     @without_ids()
+    @repeatable()
     def add(self, key: str, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Write a value unless there is one. True if it was written."""
         ttl = self._ttl(timeout)
@@ -138,6 +140,7 @@ class FlareDBCache(BaseCache):
         return super().get_or_set(key, default, timeout, version) if found is _MISSING else found
 
     @without_ids()
+    @repeatable()
     def _get_or_discard(self, key: str, version: int | None) -> Any:
         """The value or _MISSING. One that cannot be rebuilt is deleted, because ``add`` would never replace it."""
         made = self._key(key, version)
@@ -159,6 +162,7 @@ class FlareDBCache(BaseCache):
         self.set_many({key: value}, timeout, version)
 
     @without_ids()
+    @repeatable()
     def touch(self, key: str, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """Let a value live ``timeout`` seconds from now. False if there is none."""
         ttl = self._ttl(timeout)
@@ -168,6 +172,7 @@ class FlareDBCache(BaseCache):
         return self._db.expire(made, ttl) if ttl > 0 else self.delete(key, version)
 
     @without_ids()
+    @repeatable()
     def delete(self, key: str, version: int | None = None) -> bool:
         """Remove a value. False if there was none."""
         made = self._key(key, version)
@@ -189,6 +194,7 @@ class FlareDBCache(BaseCache):
         return found
 
     @without_ids()
+    @repeatable()
     def set_many(
         self, data: Mapping[str, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[str]:
@@ -202,6 +208,7 @@ class FlareDBCache(BaseCache):
         return []
 
     @without_ids()
+    @repeatable()
     def delete_many(self, keys: Iterable[str], version: int | None = None) -> None:
         """Remove many values."""
         self._db.delete_many([self._key(key, version) for key in keys], idempotent=True)
@@ -215,6 +222,7 @@ class FlareDBCache(BaseCache):
         return data is not None
 
     @without_ids()
+    @repeatable()
     def incr(self, key: str, delta: int = 1, version: int | None = None) -> int:
         """Add to an integer, in one step for all processes. Errors: ValueError if the key has no value."""
         db, made = self._db, self._key(key, version)
@@ -243,6 +251,7 @@ class FlareDBCache(BaseCache):
         return None
 
     @without_ids()
+    @repeatable()
     def clear(self) -> None:
         """Remove all values of this cache: the keys with its prefix."""
         db, prefix = self._db, self._prefix.encode()

@@ -23,8 +23,8 @@ from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
 from tests.client.tables.issues import Issue, declare, issue, numbers
 from tests.client.tables.test_tables import MODES
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
+from tests.rivals import as_rival
 
 BY_STATE = {"by_state": ("project", "state")}
 SLUG = {"slug": flaredb.Unique("slug")}
@@ -227,13 +227,13 @@ def test_a_rewrite_goes_on_after_an_interruption_and_changes_each_row_once(db, o
     assert [found.votes for found in new.index("by_state").scan(("web", "voted"))] == [1] * 6
 
 
-@conflicts_with_itself
 def test_two_programs_share_a_rewrite(db, old):
     others = [lambda: declare(db, {}).rewrite("vote", vote, batch=1)]
 
     def meeting_the_other(found):
         if found.number == 3 and others:
-            others.pop()()
+            with as_rival():
+                others.pop()()
         return vote(found)
 
     assert old.rewrite("vote", meeting_the_other, batch=2) == 6
@@ -439,14 +439,14 @@ def test_a_delete_in_batches_spares_a_table_that_was_created_again(db, old, monk
     assert numbers(old.scan()) == [1]
 
 
-@conflicts_with_itself
 def test_a_single_write_is_retried_if_another_adds_fields_to_the_definition(db, old):
     newer = declare(db, {}, make_dataclass("Newer", [("level", int, 0)], bases=(Issue,)))
     others = [lambda: newer.update(("web", 1), vote)]
 
     def meeting_the_other(found):
         while others:
-            others.pop()()
+            with as_rival():
+                others.pop()()
         return vote(found)
 
     newer.update(("web", 0), meeting_the_other)

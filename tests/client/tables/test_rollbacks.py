@@ -14,7 +14,7 @@ from flaredb.testing.memory import MemoryStore
 from flaredb.tuples import pack
 from tests.client.tables.test_tables import MODES
 from tests.client.tables.test_versions import INDEXES, TO_CENTS, Cents, Euros, in_cents, prices
-from tests.marks import conflicts_with_itself
+from tests.rivals import as_rival
 
 UPPER = TO_CENTS | {"name": lambda row: row["name"].upper()}
 
@@ -87,7 +87,6 @@ def test_the_indexes_that_an_upgrade_has_reset_are_built_again_after_a_rollback(
     assert db.count() == 1 + 3 + 3 + 3
 
 
-@conflicts_with_itself
 @pytest.mark.parametrize("mode", MODES)
 def test_a_rollback_and_a_write_of_the_new_version_do_not_both_commit(db, old, mode, monkeypatch):
     new, store = in_cents(db), sync_definition.store_definition
@@ -99,7 +98,7 @@ def test_a_rollback_and_a_write_of_the_new_version_do_not_both_commit(db, old, m
         txn.commit()
 
     def after_a_write(*arguments):
-        with db.transaction(**mode) as txn:
+        with as_rival(), db.transaction(**mode) as txn:
             new.within(txn).put(Cents(9, "z", 1))
         return store(*arguments)
 

@@ -28,7 +28,7 @@ from tests.client.tables.test_contract import (
     program,
     to_grams,
 )
-from tests.marks import conflicts_with_itself
+from tests.rivals import as_rival
 
 MASS, TO_MASS = ("mass", int, 0), {"mass": TO_GRAMS["grams"], "kilos": None}
 DOUBLED = {"kilos": lambda row: row["kilos"] * 2}
@@ -198,11 +198,11 @@ def test_redefine_takes_saved_rows_that_a_further_version_corrects(db, first):
     assert [(each.grams, each.note) for each in other.scan()] == [(1500, "old"), (2500, "old")]
 
 
-@conflicts_with_itself
 def test_redefine_notices_a_row_that_is_saved_after_its_trial(db, first, monkeypatch):
     (one, kind), store = program(db, [GRAMS], TO_GRAMS), sync_rows.store_definition
     one.build_indexes()
-    monkeypatch.setattr(sync_rows, "store_definition", lambda *given: one.put(kind(9, 7)) or store(*given))
+    put = as_rival()(one.put)
+    monkeypatch.setattr(sync_rows, "store_definition", lambda *given: put(kind(9, 7)) or store(*given))
     with pytest.raises(CodecError, match=r"row \(9\)"):
         program(db, [MASS], TO_MASS)[0].redefine()
     assert one.get(9).grams == 7

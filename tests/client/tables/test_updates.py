@@ -11,7 +11,7 @@ import pytest
 import flaredb
 from flaredb.errors import CodecError, KeyExistsError, TableError, UniqueError
 from flaredb.testing import AsyncMemoryDatabase
-from tests.client.tables.test_changes import conflicts_with_itself
+from tests.rivals import as_rival
 
 
 @dataclass
@@ -79,7 +79,6 @@ def test_a_change_in_place_to_an_equal_value_counts(db, is_model, kind, old, new
     assert str(table.get(1).values[0]) == str(new)
 
 
-@conflicts_with_itself
 @pytest.mark.parametrize("call", [1, 3], ids=["during the scan", "during the transaction"])
 def test_concurrent_writes_are_kept(items, call):
     calls = []
@@ -87,8 +86,9 @@ def test_concurrent_writes_are_kept(items, call):
     def change(item):
         calls.append(item.id)
         if len(calls) == call:
-            items.put_many([Item(0, count=10), Item(1, "done")])
-            items.delete(2)
+            with as_rival():
+                items.put_many([Item(0, count=10), Item(1, "done")])
+                items.delete(2)
         return counted(item)
 
     assert items.index("state").update_range(change, "new") == 4

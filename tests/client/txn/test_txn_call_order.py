@@ -18,8 +18,8 @@ from flaredb.recipes.errors import LeaseLostError
 from flaredb.testing import MemoryDatabase
 from flaredb.txn.commands import KvGet, PessimisticLock
 from tests.client.core.txn.test_plans import Interrupted
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
+from tests.rivals import as_rival
 
 both_kinds = pytest.mark.parametrize("pessimistic", [False, True])
 
@@ -187,7 +187,6 @@ async def test_gathered_calls_of_a_view_act_as_if_awaited_in_turn(db, keys, pess
         assert await asyncio.gather(*calls) == [1, 1, 10, None, 7, TypedSwapResult(True, 8), 9, None]
 
 
-@conflicts_with_itself
 async def test_a_conflict_inside_a_task_group_is_repeated(db, keys):
     a, z = keys
     attempts = []
@@ -195,7 +194,8 @@ async def test_a_conflict_inside_a_task_group_is_repeated(db, keys):
     async def work(txn):
         attempts.append(await txn.get(a))
         if len(attempts) == 1:
-            await db.increment(a)
+            with as_rival():
+                await db.increment(a)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(txn.increment(a))
             tasks.create_task(txn.increment(z))

@@ -15,7 +15,6 @@ from flaredb.server.rights.table import LINES_MAX
 from flaredb.tuples import pack
 from tests.cli.rig import run
 from tests.client.direct_rig import direct  # noqa: F401
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
 
 pytestmark = pytest.mark.process
@@ -86,7 +85,6 @@ def test_recipes(rig, kind):
 
 
 @pytest.mark.parametrize("reads", ["key", "range"])
-@conflicts_with_itself
 def test_a_transaction_that_loses_on_keys_which_it_may_only_read(rig, reads):
     a, b, attempts = rig.db("a"), rig.db("b"), []
 

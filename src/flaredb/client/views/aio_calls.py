@@ -215,7 +215,7 @@ class _Attempts:
         return new
 
     async def update_in_transaction(self, view: Any, key: Any, change: Callable[[Any], Any], ttl: Ttl | None) -> Any:
-        """The program knows of no transaction, so that must not retry its errors, limit its time, or warn it."""
+        """The program knows of no transaction, so that must not retry its errors, or limit its time or writes."""
         outside, calls = copy_context(), count()
 
         def guarded(deadline: Deadline, old: Any) -> Any:

@@ -19,8 +19,8 @@ from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import Op
 from flaredb.txn.reads import COUNT_ROWS
 from tests.client.raw.test_journey import split
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
+from tests.rivals import as_rival
 
 pytestmark = pytest.mark.thorough
 
@@ -135,7 +135,6 @@ def test_no_worker_of_a_queue_starves(db, pessimistic):
 
 
 @pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
-@conflicts_with_itself
 def test_retry_locks_on_the_head_of_a_range_leave_later_regions_alone(db, isolation):
     attempts = []
 
@@ -143,7 +142,8 @@ def test_retry_locks_on_the_head_of_a_range_leave_later_regions_alone(db, isolat
         ((key, _),) = txn.scan(limit=1)
         attempts.append(key)
         if len(attempts) < 3:
-            db.delete(key)
+            with as_rival():
+                db.delete(key)
         else:
             assert [high for _, high in txn._operations.txn.attempt.exclusive] == [b"2"]
         txn.delete(key)

@@ -1,13 +1,18 @@
-"""A write that the function of run_transaction makes outside its transaction is named if it makes that fail."""
+"""The function of run_transaction cannot write outside its transaction, and nothing else is refused."""
 
 import asyncio
-from contextvars import Context
-from dataclasses import dataclass
+import signal
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
 
 import pytest
 
-import flaredb
-from flaredb.errors import ClientError, SelfConflictWarning
+from flaredb.errors import ConflictError
+from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, aio
+from flaredb.recipes.aio.lease import Lease
+from flaredb.recipes.database_jobs import SLOW_COMMIT_BYTES
+from flaredb.recipes.validity import Validity
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 from tests.patience import HANG_S
 
@@ -18,156 +23,232 @@ class Account:
     balance: int
 
 
-def in_a_block(db):
-    with db.transaction(pessimistic=True) as txn:
-        txn.put(b"k/1", b"7")
+def accounts(db):
+    return db.table("accounts", Account, key="id")
+
+
+def in_a_block(db, **options):
+    with db.transaction(**options) as txn:
+        txn.put(b"k", b"7")
 
 
 WRITES = {
-    "put": lambda db: db.put(b"k/1", b"7"),
-    "put_many": lambda db: db.put_many({b"a": b"", b"k/1": b"7"}),
-    "delete": lambda db: db.delete(b"k/1"),
-    "increment": lambda db: db.increment(b"k/1"),
-    "add": lambda db: db.add(b"k/1"),
-    "delete_range": lambda db: db.delete_range(prefix=b"k/"),
-    "in batches": lambda db: db.delete_range(prefix=b"k/", in_batches=True),
+    "put": lambda db: db.put(b"k", b"7"),
+    "item": lambda db: db.__setitem__(b"k", b"7"),
+    "put_many": lambda db: db.put_many({b"a": b"", b"k": b"7"}),
+    "delete": lambda db: db.delete(b"k"),
+    "pop": lambda db: db.pop(b"k"),
+    "increment": lambda db: db.increment(b"k"),
+    "add": lambda db: db.add(b"k"),
+    "swap": lambda db: db.compare_and_swap(b"k", b"1", b"2"),
+    "expire": lambda db: db.expire(b"k", 5),
+    "delete_range": lambda db: db.delete_range(prefix=b"k"),
+    "in batches": lambda db: db.delete_range(prefix=b"k", in_batches=True),
     "block": in_a_block,
-    "nested": lambda db: db.run_transaction(lambda txn: txn.put(b"k/1", b"7")),
-    "outside of a nested one too": lambda db: db.run_transaction(lambda _: db.put(b"k/1", b"7")),
+    "block that would wait for the lock": lambda db: in_a_block(db, pessimistic=True),
+    "nested": lambda db: db.run_transaction(lambda txn: txn.insert(b"new", b"7")),
+    "view": lambda db: db.view(b"v/", "json").put("a", 1),
+    "add of a view": lambda db: db.view(b"v/", "json").add("n"),
+    "update of a view": lambda db: db.view(b"v/", "json").update("n", lambda _: 1),
+    "exchange of a view": lambda db: db.view(b"v/", "json").get_and_set("n", 1),
+    "insert of a table": lambda db: accounts(db).insert(Account(2, 0)),
+    "update of a table": lambda db: accounts(db).update(1, lambda it: replace(it, balance=0)),
+    "load": lambda db: accounts(db).load([Account(2, 0)]),
+    "job": lambda db: Queue(db, b"q/").put(b"another"),
+    "claim": lambda db: Queue(db, b"q/").claim(0),
+    "counter": lambda db: Counter(db, b"k").add(),
+    "rate limiter": lambda db: RateLimiter(db, b"r/", 5, 60).allow("ada"),
+    "cached function": lambda db: Cache(db, b"cache/", ttl=60, timeout=HANG_S)(lambda: db.increment(b"k"))(),
 }
-READS = {
-    "get": lambda txn: txn.get(b"k/1"),
-    "increment": lambda txn: txn.increment(b"k/1"),
-    "scan": lambda txn: list(txn.scan(prefix=b"k/")),
-}
+refused = pytest.raises(RuntimeError, match=r"Call txn .*\.within\(txn\).*txn=")
 
 
 @pytest.fixture
 def db():
     with MemoryDatabase() as db:
-        db.put_many({b"k/%d" % number: b"1" for number in range(300)})
+        db.put(b"k", b"1")
         yield db
 
 
-def line_of(write):
-    return write.__code__.co_firstlineno + (write is in_a_block)
+def rows(db):
+    return {key: value for key, value in db.scan() if not key.startswith(b"cache/")}
 
 
-def runs_of(db, read, write):
-    """How often a function runs that makes an outside write in its first run."""
-    runs = []
+def twice(db, step):
+    """Call ``step`` in both attempts of a transaction, and return its results."""
+    results = []
 
     def work(txn):
-        runs.append(read(txn))
-        if len(runs) == 1:
-            write(db)
-        txn.put(b"outside/result", b"")
+        results.append(step(txn))
+        txn.put(b"result", b"done")
+        if len(results) == 1:
+            raise ConflictError("lost")
 
     db.run_transaction(work, timeout=HANG_S)
-    return len(runs)
+    assert db[b"result"] == b"done"
+    return results
 
 
-@pytest.mark.thorough
-@pytest.mark.parametrize("read", READS)
 @pytest.mark.parametrize("write", WRITES)
-def test_the_warning_points_at_the_write_and_the_retry_goes_on(db, read, write):
-    with pytest.warns(SelfConflictWarning, match=r"\.within\(txn\)") as warned:
-        assert runs_of(db, READS[read], WRITES[write]) == 2
-    assert [(each.filename, each.lineno) for each in warned] == [(__file__, line_of(WRITES[write]))]
-
-
-def test_as_an_error_the_warning_ends_a_transfer_after_one_debit(db):
-    accounts = db.table("accounts", Account, key="id")
-    accounts.put_many([Account(1, 60), Account(2, 0)])
-
-    def transfer(txn):
-        if accounts.within(txn).get(1).balance >= 10:
-            accounts.update(1, lambda account: Account(1, account.balance - 10))
-            accounts.within(txn).put(Account(2, 10))
-
-    with pytest.raises(SelfConflictWarning):
-        db.run_transaction(transfer)
-    assert [account.balance for account in accounts.scan()] == [50, 0]
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("pessimistic", [False, True])
-def test_the_last_error_names_the_cause(db, pessimistic):
-    def work(txn):
-        txn.increment(b"k/1")
-        db.increment(b"k/1", timeout=0.05)
-
-    with pytest.warns(SelfConflictWarning), pytest.raises(ClientError, match=r"within\(txn\).*k/1") as caught:
-        db.run_transaction(work, pessimistic=pessimistic, timeout=0.2)
-    assert "nothing was applied" not in str(caught.value)
-    assert "wait longer" not in str(caught.value)
-
-
-@pytest.mark.thorough
-def test_a_write_that_outlasts_a_retry_lock_is_noticed(db):
-    runs = []
+def test_a_write_is_refused_at_the_first_attempt_and_works_afterwards(db, write):
+    accounts(db).put(Account(1, 60))
+    Queue(db, b"q/").put(b"job")
+    before, runs = rows(db), []
 
     def work(txn):
-        runs.append(txn.increment(b"k/1"))
-        txn.put(b"a", b"")
-        if len(runs) < 3:
-            Context().run(db.increment, b"k/1")
-        elif len(runs) == 3:
-            db.increment(b"k/1", timeout=HANG_S)
+        runs.append(txn.increment(b"k"))
+        WRITES[write](db)
 
-    with pytest.warns(SelfConflictWarning):
-        db.run_transaction(work, timeout=HANG_S)
+    with refused:
+        db.run_transaction(work, pessimistic=True)
+    assert (len(runs), rows(db)) == (1, before)
+    WRITES[write](db)
+    assert rows(db) != before or db.ttl(b"k") <= 5
 
 
-def test_an_error_of_the_program_gets_a_note(db):
+def test_a_transaction_from_before_is_outside_too(db):
+    with db.transaction() as outer:
+        with refused:
+            db.run_transaction(lambda _: outer.increment(b"k"))
+        outer.put(b"k", b"2")
+        with refused:
+            db.run_transaction(lambda _: outer.commit())
+    assert db[b"k"] == b"1"
+
+
+def test_the_function_of_a_tables_update_is_refused_too(db):
+    accounts(db).put(Account(1, 60))
+    with refused:
+        accounts(db).update(1, lambda it: replace(it, balance=db.increment(b"k")))
+    assert db[b"k"] == b"1"
+
+
+def test_reads_and_ids_work(db):
+    def read(_):
+        with db.transaction() as other, db.snapshot() as now:
+            found = [db[b"k"], other[b"k"], now[b"k"], db.run_transaction(lambda txn: txn[b"k"])]
+        return found, db.new_id() > 0, accounts(db).get(1), Queue(db, b"q/").stats().ready
+
+    assert twice(db, read) == [([b"1"] * 4, True, None, 0)] * 2
+
+
+def test_caches_and_locks_work_and_leave_the_refusal_in_force(db):
+    computed, lock = [], Lock(db, b"lock", ttl=HANG_S)
+
+    @Cache(db, b"cache/", ttl=HANG_S, timeout=HANG_S, ignore=["computed"])
+    def price(item: str) -> int:
+        computed.append(item)
+        return 5
+
+    def step(_):
+        with lock as token, Semaphore(db, b"slots", 1, ttl=HANG_S):
+            assert Lock(db, b"lock").acquire(0.01) is None
+            price("tea")
+            price("milk")
+            price.forget("milk")
+            with refused:
+                db.put(b"k", b"2")
+        return token
+
+    first, second = twice(db, step)
+    assert (first < second, computed, lock.holder()) == (True, ["tea", "milk", "milk"], None)
+    assert not list(db.keys(b"lock/line/wait/"))
+
+
+def test_a_job_can_be_extended_and_ended_with_the_transaction(db):
+    queue = Queue(db, b"q/")
+    queue.put(b"job")
+    job = queue.claim(0)
+    with refused:
+        db.run_transaction(lambda _: job.done())
+    assert twice(db, lambda txn: (job.extend(HANG_S), job.done(txn=txn))) == [(True, None)] * 2
+    assert queue.count() == 0
+
+
+def test_a_function_may_commit_by_itself_and_then_write(db):
+    queue = Queue(db, b"q/")
+
     def work(txn):
-        if txn.increment(b"k/1", -1) < 0:
-            raise ValueError("sold out")
-        db.increment(b"k/1", -1)
+        queue.put(bytes(SLOW_COMMIT_BYTES + 1), txn=txn)  # its commit writes a pin beside the transaction
+        txn.commit()
+        db.increment(b"k")
 
-    with pytest.warns(SelfConflictWarning), pytest.raises(ValueError, match=r"sold out\n.*within"):
+    db.run_transaction(work)
+    assert (queue.count(), db[b"k"]) == (1, b"2")
+
+
+def test_other_clients_and_threads_write(db):
+    with MemoryDatabase() as another, MemoryDatabase(db.store) as same_data, ThreadPoolExecutor() as pool:
+
+        def step(_):
+            pool.submit(db.increment, b"k").result()
+            same_data.increment(b"k")
+            with refused:
+                another.run_transaction(lambda _: db.increment(b"k"))
+            return another.run_transaction(lambda txn: txn.increment(b"n"))
+
+        assert (twice(db, step), db[b"k"]) == ([1, 2], b"5")
+
+
+def test_finalizers_and_signal_handlers_are_no_part_of_the_function(db):
+    class Session:
+        def __del__(self):
+            db.increment(b"k")
+
+    def handler(*_):
+        db.increment(b"k")
+        with refused:
+            db.run_transaction(lambda _: db.increment(b"k"))
+
+    def work(_):
+        sessions.clear()
+        for each in (handler, lambda _number, _frame: handler()):
+            signal.signal(signal.SIGUSR1, each)
+            signal.raise_signal(signal.SIGUSR1)
+
+    sessions, before = [Session()], signal.getsignal(signal.SIGUSR1)
+    weakref.finalize(sessions[0], db.increment, b"k")
+    try:
         db.run_transaction(work)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert db[b"k"] == b"5"
 
 
-def test_writes_that_are_not_the_cause_get_no_warning(db):
-    def read(txn):
-        db.put(b"k/1", b"before the snapshot")
-        return txn.get(b"k/1")
+async def test_tasks_of_the_function_are_refused_only_while_it_runs():
+    async def write_after(event):
+        await event.wait()
+        await db.increment(b"n")
 
-    def write(db):
-        db.increment(b"audit")
-        with MemoryDatabase() as another:
-            another.put(b"k/1", b"in another database")
-        Context().run(db.put, b"k/1", b"by another thread or task")
-
-    assert runs_of(db, read, write) == 2
-    assert db[b"audit"] == b"1"
-
-
-async def test_tasks_of_the_function_count_and_other_tasks_do_not():
-    async def increment(txn):
-        await txn.increment(b"n")
-        await asyncio.sleep(0)
-
-    async def stray():
-        await db.increment(b"m")
-
-    async def forgetful(txn):
-        if await txn.increment(b"m") == 1:
-            await asyncio.gather(stray())
+    async def work(_):
+        began.set()
+        await earlier
+        with refused:
+            await asyncio.gather(db.increment(b"n"))
+        return asyncio.create_task(write_after(ended))
 
     async with AsyncMemoryDatabase() as db:
-        await asyncio.gather(*(db.run_transaction(increment) for _ in range(3)))
-        with pytest.warns(SelfConflictWarning) as warned:
-            await db.run_transaction(forgetful)
-        assert [each.filename for each in warned] == [__file__]
-        assert await db.get_many([b"n", b"m"]) == [b"3", b"2"]
+        began, ended = asyncio.Event(), asyncio.Event()
+        earlier = asyncio.create_task(write_after(began))
+        later = await db.run_transaction(work)
+        ended.set()
+        await later
+        assert await db.get(b"n") == b"2"
 
 
-@pytest.mark.parametrize("write", ["put", "append"])
-def test_a_write_through_another_client_of_the_same_cluster_counts(shared_cluster, write):
-    url, key = f"flaredb://{shared_cluster.address}", b"outside/" + write.encode()
-    with flaredb.open(url, timeout=HANG_S) as db, flaredb.open(url, timeout=HANG_S) as other:
-        with pytest.warns(SelfConflictWarning):
-            assert runs_of(db, lambda txn: txn.get(key), lambda _: getattr(other, write)(key, b"1")) == 2
-        db.delete_range(prefix=b"outside/")
+async def test_a_lock_that_the_function_takes_is_renewed(monkeypatch):
+    renewed, renew = asyncio.Queue(), Lease.renew
+
+    async def noting(lease, timeout=None):
+        renewed.put_nowait(await renew(lease, timeout))
+
+    async def work(_):
+        lock = aio.Lock(db, b"lock", ttl=HANG_S)
+        await lock.acquire()
+        monkeypatch.setattr(Lease, "renew", noting)
+        lock._lease._validity = Validity(HANG_S / 2)
+        assert await asyncio.wait_for(renewed.get(), HANG_S)
+        await lock.release()
+
+    async with AsyncMemoryDatabase() as db:
+        await db.run_transaction(work, timeout=HANG_S)

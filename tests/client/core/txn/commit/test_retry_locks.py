@@ -18,8 +18,8 @@ from flaredb.txn.commands import LockRange, Mutation, Op, PessimisticLock, Prewr
 from tests.client.core.txn.commit.test_contention import locks_in
 from tests.client.core.txn.resolving.test_dead_clients import Clock
 from tests.client.core.txn.test_plans import Interrupted
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
+from tests.rivals import as_rival
 
 KEYS = [b"r/%03d" % number for number in range(100)]
 
@@ -124,7 +124,6 @@ def test_a_slow_transaction_takes_retry_locks_while_it_has_time_and_keeps_them(m
     assert overtaken == [True, False]
 
 
-@conflicts_with_itself
 def test_the_locks_of_a_retry_that_hangs_lapse_and_its_reads_are_still_checked():
     clock = Clock()
     db = MemoryDatabase(MemoryStore(clock))
@@ -135,7 +134,8 @@ def test_the_locks_of_a_retry_that_hangs_lapse_and_its_reads_are_still_checked()
         if len(counts) <= 3:
             clock.ahead_s += 21
             db.store._kept.clear()
-            db.put(KEYS[len(counts)], b"")
+            with as_rival():
+                db.put(KEYS[len(counts)], b"")
         txn.put(b"count", b"%d" % counts[-1])
 
     db.run_transaction(work)
