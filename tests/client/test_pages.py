@@ -143,7 +143,7 @@ def test_pages_pass_keys_of_the_largest_size(reverse):
 @pytest.mark.parametrize("kind", ["database", "view", "view of raw"])
 def test_bounds_narrow_the_prefix_of_a_delete_and_do_not_excuse_an_empty_one(kind):
     with opened(kind) as calls:
-        for wrong in ({"prefix": b"", "start": b"a"}, {"prefix": b"a", "end": b""}):
+        for wrong in ({"prefix": b"", "start": b"a"}, {"prefix": b"a", "end": b""}, {"start": b"", "end": b"b"}):
             with pytest.raises(ValueError, match="is empty"):
                 calls.delete_range(**wrong)
         calls.delete_range(b"b", prefix=b"a")

@@ -185,6 +185,9 @@ def test_the_prefix_of_a_view_matches_whole_parts(db):
     assert (view.count(prefix=("a",)), view.count(("a", 9), ("a", 11)), view.count(prefix=())) == (5, 2, 10)
     with pytest.raises(ValueError, match="prefix is empty"):
         view.delete_range(prefix=())
+    for start in ((), ("",), ("", 1), (None,)):
+        with pytest.raises(ValueError, match="start is empty"):
+            view.delete_range(start=start, end=("b",))
     view.delete_range(prefix=("a",))
     assert list(view) == AROUND
 

@@ -156,5 +156,5 @@ def test_raw_scans_pass_over_nothing_where_regions_end_at_transactional_data(tmp
             assert [key for key, _ in official.scan(b"", end=b"", limit=100)] == keys
         with flaredb.connect(running.pd_address, timeout=HANG_S) as ours:
             assert list(ours.scan(keys_only=True, reverse=True)) == keys[::-1]
-            ours.delete_range(b"", b"z")
+            ours.delete_range(end=b"z")
             assert ours.count() == 0

@@ -70,18 +70,17 @@ def test_startswith_agrees_with_python(kind, texts):
             assert found == sorted(value for value in values if value.startswith(stem))
 
 
-def test_startswith_and_skip_none_apply_to_the_field_after_the_prefix(db):
+def test_startswith_and_bounds_apply_to_the_field_after_the_prefix(db):
     issues = declare(db, {"slug": ("project", "slug")})
     issues.put_many([issue(1, slug=None), issue(2, slug="ab"), issue(3, slug="ac"), issue(4, project="webs")])
     index = issues.index("slug")
-    assert numbers(index.scan("web", end="ac")) == [1, 2]
-    assert numbers(index.scan("web", end="ac", skip_none=True)) == [2]
+    assert numbers(index.scan("web", end="ac")) == [2]
     assert numbers(index.page("web", startswith="a", start="ac").records) == [3]
-    assert (index.count("web", skip_none=True), issues.count(startswith="we")) == (2, 4)
+    assert (index.count("web", start=""), issues.count(startswith="we")) == (2, 4)
     with pytest.raises(TypeError, match="startswith needs text"):
         issues.count("web", startswith="1")
-    with pytest.raises(ValueError, match="need a field after the prefix"):
-        index.count(("web", "ab"), skip_none=True)
+    with pytest.raises(ValueError, match="needs a field after the prefix"):
+        index.count(("web", "ab"), startswith="a")
 
 
 @pytest.mark.parametrize("is_naive", [False, True])

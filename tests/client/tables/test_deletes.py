@@ -1,13 +1,11 @@
-"""Deletes of many rows warn before they take rows with None, and hold few bytes at a time."""
+"""Deletes of many rows refuse empty bounds, keep rows with None, and hold few bytes at a time."""
 
-import warnings
 from dataclasses import dataclass
 
 import pytest
 
 from flaredb.client.core import read_window
 from flaredb.client.tables import sync_deletes
-from flaredb.errors import TableWarning
 
 
 @dataclass
@@ -26,31 +24,55 @@ def loans(db):
 
 
 @pytest.mark.parametrize("in_batches", [False, True])
-@pytest.mark.parametrize("bounds", [{"prefix": "a", "end": 7}, {"start": ("a",), "end": ("a", 7)}])
-def test_the_warning_comes_before_rows_with_none_are_deleted(loans, bounds, in_batches):
-    with warnings.catch_warnings(action="error"), pytest.raises(TableWarning, match="None in the field returned"):
-        loans.index("returned").delete_range(**bounds, in_batches=in_batches)
-    assert loans.count() == 4
-    with pytest.warns(TableWarning) as caught:
-        assert loans.index("returned").delete_range(**bounds, in_batches=in_batches) == 2
-    assert [each.filename for each in caught] == [__file__]
+@pytest.mark.parametrize(
+    ("bounds", "left"),
+    [
+        ({"prefix": "a", "end": 7}, [1, 3, 4]),
+        ({"start": ("a",), "end": ("a", 7)}, [1, 3, 4]),
+        ({"end": ("a", 7)}, [1, 3, 4]),
+        ({"end": ("b", 7)}, []),
+        ({"prefix": "a"}, [4]),
+        ({"prefix": ("a", None)}, [2, 3, 4]),
+        ({"prefix": ""}, [1, 2, 3, 4]),
+        ({"start": ("", 1), "end": ("", 7)}, [1, 2, 3, 4]),
+    ],
+)
+def test_bounds_keep_the_rows_that_they_cannot_be_compared_with(loans, bounds, left, in_batches):
+    assert loans.index("returned").delete_range(**bounds, in_batches=in_batches) == 4 - len(left)
+    assert list(loans.scan(keys_only=True)) == left
 
 
 @pytest.mark.parametrize(
-    ("prefix", "more", "rows"),
+    "bounds",
     [
-        ("a", {"end": 7, "skip_none": True}, 1),
-        ("a", {"end": 7, "skip_none": False}, 2),
-        ("a", {"start": ("a", None), "end": 7}, 2),
-        ("a", {"start": 0, "end": 7}, 1),
-        ("a", {}, 3),
-        (("a", None), {}, 1),
-        ("b", {"end": 7}, 1),
+        {"start": ""},
+        {"end": ""},
+        {"start": ("",)},
+        {"start": ("", 5)},
+        {"start": (None,)},
+        {"start": "", "end": "b"},
+        {"start": (), "end": "b"},
+        {"prefix": "a", "start": ("a", None)},
+        {"startswith": "", "end": "b"},
     ],
 )
-def test_there_is_no_warning_if_the_caller_has_chosen_or_no_row_has_none(loans, prefix, more, rows):
-    with warnings.catch_warnings(action="error"):
-        assert loans.index("returned").delete_range(prefix, **more) == rows
+def test_an_empty_bound_deletes_nothing(loans, bounds):
+    with pytest.raises(ValueError, match="is empty"):
+        loans.index("returned").delete_range(**bounds)
+    assert loans.count() == 4
+
+
+def test_a_row_that_gets_none_during_a_delete_in_batches_stays(loans, monkeypatch):
+    keys = sync_deletes.RangeDeletes._keys
+
+    def then_changed(*arguments):
+        found = list(keys(*arguments))
+        loans.put(Loan(2))
+        return found
+
+    monkeypatch.setattr(sync_deletes.RangeDeletes, "_keys", then_changed)
+    assert loans.index("returned").delete_range("a", end=10, in_batches=True) == 1
+    assert list(loans.scan(keys_only=True)) == [1, 2, 4]
 
 
 @pytest.mark.thorough

@@ -188,7 +188,7 @@ class Library(RuleBasedStateMachine):
         terms = [(f"{column} IS ?", value) for column, value in zip(columns, prefix, strict=False)]
         bounds = {}
         for column in columns[len(prefix) :][:1]:
-            for bound, term in (("start", f"{column} >= ?"), ("end", f"coalesce({column} < ?, 1)")):
+            for bound, term in (("start", f"{column} >= ?"), ("end", f"{column} < ?")):
                 bounds[bound] = data.draw(st.none() | VALUES[column])
                 terms += [(term, bounds[bound])] * (bounds[bound] is not None)
         expected = self._matching(name, terms, reverse)

@@ -97,7 +97,7 @@ def expected(posts, name, prefixes, reverse, start=None, end=None):
     for post in posts.values():
         for values in entries_of(post, name):
             rest = sortable(values[size:])
-            is_inside = (start is None or rest[0] >= (True, start)) and (end is None or rest[0] < (True, end))
+            is_inside = (start is None or rest[0] >= (True, start)) and (end is None or (True,) < rest[0] < (True, end))
             if values[:size] in prefixes and is_inside:
                 key = () if name is None or (name in UNIQUE and None not in values) else (post.author, post.id)
                 entries.append((rest + sortable(key), sortable(values[:size]), (post.author, post.id)))

@@ -259,7 +259,7 @@ class SyncWrites(SyncReads):
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix. This is atomic, except on raw data.
 
-        An empty prefix, an empty ``end`` and a range without bounds raise a ValueError, because they are
+        An empty prefix, an empty bound and a range without bounds raise a ValueError, because they are
         usually a variable that was not set. To remove all keys, pass only ``everything=True``. To remove all keys
         from one on, write ``start=``: a lone positional bound looks like a prefix, and raises TypeError.
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import cached_property, partial
 from itertools import islice
-from operator import attrgetter, is_
+from operator import attrgetter
 from typing import Any
 
 from flaredb.client.core.limits import prefix_end
@@ -18,14 +18,14 @@ from flaredb.txn.listing import HeadedRange, Position
 
 PREFIXES_MAX = 1_000
 
-_NO_LIMITS = None, None, None, False
+_NONE = pack((None,))
 
 _NAIVE, _AWARE = (pack((datetime(1970, 1, 1, tzinfo=zone),))[:-2] for zone in (None, UTC))
 """What all packed datetimes of a kind begin with."""
 
 
 class Bounds:
-    """The arguments of a query as [low, high), below the stem of its rows or entries. Errors: TypeError, ValueError."""
+    """The arguments of a query as ranges below the stem of its rows or entries. Errors: TypeError, ValueError."""
 
     def __init__(
         self,
@@ -35,7 +35,6 @@ class Bounds:
         start: Any = None,
         end: Any = None,
         startswith: str | bytes | None = None,
-        skip_none: bool = False,
     ) -> None:
         values, self._table = as_tuple(prefix), declared.layout.name
         try:
@@ -52,43 +51,47 @@ class Bounds:
         """The stems of the keys that a bound cannot be compared with, and the error for each."""
 
         self.low, self.high = span(stem)
-        self._columns = columns
-        self._end: tuple[Any, ...] = ()
-        if start is end is startswith is None and not skip_none:
+        self.spans = [(self.low, self.high)]
+        """What the query covers of [low, high), in ascending order. There is at least one, which may be empty."""
+
+        if start is end is startswith is None:
             return
-        lows, highs = [self.low], [self.high]
-        for bound, limits in ((start, lows), (end, highs)):
-            if bound is not None:
-                parts = declared.parts(columns, bound if isinstance(bound, tuple) else (*values, bound))
-                limits.append(pack(parts))
-                for at, part in enumerate(parts):
-                    if columns[at].type == "datetime" and part is not None:
-                        self._note_time(pack(parts[:at]), columns[at], part)
-        if (skip_none or startswith is not None) and not self.open_columns:
-            raise ValueError(f"table {self._table!r}: startswith and skip_none need a field after the prefix")
-        if skip_none:
-            lows.append(prefix_end(stem + pack((None,))))
+        first = self._bound(declared, columns, values, start)
+        last = self._bound(declared, columns, values, end)
+        lows, highs = [self.low, pack(first)], [self.high] if end is None else [self.high, pack(last)]
         if startswith is not None:
+            if not self.open_columns:
+                raise ValueError(f"table {self._table!r}: startswith needs a field after the prefix")
             lows.append(stem + self._beginning(self.open_columns[0], startswith))
             highs.append(prefix_end(lows[-1]))
         self.low = max(lows)
         self.high = max(self.low, min(highs))
-        self._end = () if end is None else parts
+        self.spans = self._without_none(first, last, len(values))
 
-    @cached_property
-    def none_below_end(self) -> dict[tuple[bytes, bytes], str]:
-        """The parts of the range that are before ``end`` only because None sorts first, each with its warning."""
-        found, first_open = {}, len(self._columns) - len(self.open_columns)
-        for at in range(first_open, len(self._end)):
-            low, high = span(pack((*self._end[:at], None)))
-            if self.low < low and high <= self.high:
-                keep = "skip_none=True" if at == first_open else "the fields before it as the prefix and skip_none=True"
-                found[low, high] = (
-                    f"this delete also removes records of table {self._table!r} that have None in the field "
-                    f"{self._columns[at].name}, since None sorts first: pass {keep} to keep them, or skip_none=False "
-                    "to remove them"
-                )
-        return found
+    def covers(self, key: bytes) -> bool:
+        """True if the query covers this key of a row or an entry."""
+        return any(low <= key < high for low, high in self.spans)
+
+    def _bound(
+        self, declared: Declaration[Any], columns: tuple[Column, ...], prefix: tuple[Any, ...], bound: Any
+    ) -> tuple[Any, ...]:
+        """The parts of ``start`` or ``end``, from the first field on."""
+        parts = () if bound is None else declared.parts(columns, whole_bound(prefix, bound))
+        for at, part in enumerate(parts):
+            if columns[at].type == "datetime" and part is not None:
+                self._note_time(pack(parts[:at]), columns[at], part)
+        return parts
+
+    def _without_none(self, start: tuple[Any, ...], end: tuple[Any, ...], fixed: int) -> list[tuple[bytes, bytes]]:
+        """Leave out what is before ``end`` only because None sorts first, unless a bound names that None itself."""
+        spans, low = [], self.low
+        for at in range(fixed, len(end)):
+            equal = pack(end[:at])
+            if end[at] is not None and pack(start[: at + 1]) != equal + _NONE:
+                spans.append((low, min(equal, self.high)))
+                low = max(low, prefix_end(equal + _NONE))
+        spans.append((low, self.high))
+        return [(low, high) for low, high in spans if low < high] or [(self.high, self.high)]
 
     def _note_time(self, stem: bytes, column: Column, bound: datetime) -> None:
         given, stored, other = ("naive", "aware", _AWARE) if bound.utcoffset() is None else ("aware", "naive", _NAIVE)
@@ -123,13 +126,19 @@ class Selection:
         self._bounds = partial(Bounds, declared, columns), given, limits
         self._fields = len(as_tuple(given[0])) if given else 0
         self.incomparable: dict[bytes, str] = {}
-        # The prefix, low and high of each part. Plain values need no Bounds, which would be much of the cost of a feed.
-        if all(map(is_, limits, _NO_LIMITS, strict=False)) and set(map(type, given)) == {declared.own_type(columns[0])}:
+        # The prefix, low and high of each span. Plain values need no Bounds, which would be much of the cost of a feed.
+        if all(each is None for each in limits) and set(map(type, given)) == {declared.own_type(columns[0])}:
             self._spans = [(stem, *span(stem)) for stem in sorted(set(map(pack_part, given)))]
+            self._whole = self._spans[0][1:]
         else:
-            self._spans = [(part.prefix, part.low, part.high) for part in self.parts]
+            self._spans = [(part.prefix, *each) for part in self.parts for each in part.spans]
+            self._whole = (self.parts[0].low, self.parts[0].high) if given else (b"", b"")
             self.incomparable = {stem: why for part in self.parts for stem, why in part.incomparable.items()}
-        self.repeats = any(column.each for column in columns[0 if len(self._spans) > 1 else self._fields :])
+        self.is_one_range = not self.is_merged and len(self._spans) == 1
+        """One scan reads all of it."""
+
+        has_several = bool(given) and self._spans[0][0] != self._spans[-1][0]
+        self.repeats = any(column.each for column in columns[0 if has_several else self._fields :])
         """A record can have several entries in these ranges."""
 
     @cached_property
@@ -160,7 +169,7 @@ class Selection:
         for entry in entries:
             key = entry[len(stem) :]
             part = self.parts[bisect_right(self.parts, key, key=attrgetter("prefix")) - 1]
-            if part.low <= key < part.high:
+            if part.covers(key):
                 inside[key[len(part.prefix) :], part.prefix] = entry
         return inside[max(inside) if reverse else min(inside)] if inside else None
 
@@ -170,8 +179,13 @@ class Selection:
         With ``prefixes``, a cursor is a position in their common order, so the next page may have other prefixes.
         """
         if not self.is_merged:
-            return stem + self._spans[0][1], stem + self._spans[0][2], b""
+            return stem + self._whole[0], stem + self._whole[1], b""
         return *span(stem), b"merged"
+
+
+def whole_bound(prefix: tuple[Any, ...], bound: Any) -> tuple[Any, ...]:
+    """The values of ``start`` or ``end``, from the first field on."""
+    return bound if isinstance(bound, tuple) else (*prefix, bound)
 
 
 def _listed(table: str, prefix: Any, prefixes: Iterable[Any]) -> list[Any]:

@@ -7,9 +7,9 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from flaredb.client.core.errors import ClientError, ClosedError, TableError, TableWarning, TransactionTooLargeError
-from flaredb.client.core.limits import Timeout
-from flaredb.client.tables.bounds import Bounds, Selection
+from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
+from flaredb.client.core.limits import Timeout, check_deleted_tuples, empty_bound
+from flaredb.client.tables.bounds import Bounds, Selection, whole_bound
 from flaredb.client.tables.declaration import as_tuple
 from flaredb.client.tables.stored import span
 from flaredb.client.tables.sync_matches import Reader
@@ -17,7 +17,6 @@ from flaredb.client.tables.sync_reads import BYTES_AT_ONCE, Query
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Transaction
-from flaredb.values.errors import warn_caller
 
 DELETED_AT_ONCE = 1024
 """At most so many rows are in memory, to find their index entries; fewer if they exceed BYTES_AT_ONCE."""
@@ -35,7 +34,6 @@ class RangeDeletes[R](Query[R]):
         start: Any = None,
         end: Any = None,
         startswith: str | bytes | None = None,
-        skip_none: bool | None = None,
         everything: bool = False,
         in_batches: bool = False,
         timeout: Timeout = None,
@@ -45,15 +43,16 @@ class RangeDeletes[R](Query[R]):
         To remove all records, pass ``everything=True``. ``in_batches``: use many transactions, each with ``timeout``,
         for more than one can hold. Records that others add meanwhile then stay. Errors: TransactionTooLargeError.
 
-        None sorts before ``end``. Pass ``skip_none=True`` to keep such records, or ``skip_none=False`` to remove them.
-        Without either they are removed after a TableWarning.
+        An empty ``start``, ``end`` or ``startswith`` raises ValueError, because it is usually a variable that was not
+        set.
         """
-        query = Selection(self._declared, self._columns, prefix, None, start, end, startswith, bool(skip_none))
-        (wanted,) = query.parts
-        if skip_none is not None:
-            wanted.none_below_end.clear()
-        has_start = start is not None and as_tuple(start)
-        if bool(everything) == bool(as_tuple(prefix) or has_start or end is not None or startswith):
+        query = Selection(self._declared, self._columns, prefix, None, start, end, startswith)
+        (wanted,), values = query.parts, as_tuple(prefix)
+        bounds = (None if bound is None else whole_bound(values, bound) for bound in (start, end))
+        check_deleted_tuples(values, *bounds)
+        if startswith is not None and not startswith:
+            raise empty_bound("startswith")
+        if bool(everything) == bool(values or start is not None or end is not None or startswith):
             raise ValueError(
                 f"table {self._declared.layout.name!r}: delete_range needs a range or else everything=True"
             )
@@ -118,19 +117,16 @@ class RangeDeletes[R](Query[R]):
 
     def _keys(self, reader: Reader, query: Selection, timeout: Timeout) -> Iterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
-        index, (wanted,) = self._open(reader, query, timeout), query.parts
+        index = self._open(reader, query, timeout)
         stem = self._declared.layout.stem_of(index)
-        low, high = stem + wanted.low, stem + wanted.high
-        for (first, last), warning in wanted.none_below_end.items():
-            for _ in reader.scan(stem + first, stem + last, keys_only=True, limit=1, timeout=timeout):
-                warn_caller(warning, TableWarning)
-        found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
         keys = []
-        for each in found:
-            keys.append(each[len(stem) :] if index is None else each[1])
-            if len(keys) == DELETED_AT_ONCE:
-                yield keys
-                keys = []
+        for _, low, high in query.ranges(stem):
+            found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
+            for each in found:
+                keys.append(each[len(stem) :] if index is None else each[1])
+                if len(keys) == DELETED_AT_ONCE:
+                    yield keys
+                    keys = []
         if keys:
             yield keys
 
@@ -156,11 +152,11 @@ class RangeDeletes[R](Query[R]):
         doomed = {key: change for key, change in rows.changes.items() if change.old is not None}
         if wanted is not None and self._index is not None:
             index = self._declared.ready_index(rows.definition, self._index)
-            low, high = (layout.entries_of(index) + bound for bound in (wanted.low, wanted.high))
+            begin = len(layout.entries_of(index))
             doomed = {
                 key: change
                 for key, change in doomed.items()
-                if any(low <= entry < high for entry in layout.entries_if_any(index, key, change.old))
+                if any(wanted.covers(entry[begin:]) for entry in layout.entries_if_any(index, key, change.old))
             }
         rows.changes = doomed
         for change in doomed.values():

@@ -42,7 +42,6 @@ class RangeUpdates[R](RangeDeletes[R]):
         start: Any = None,
         end: Any = None,
         startswith: str | bytes | None = None,
-        skip_none: bool = False,
         prefixes: Iterable[Any] | None = None,
         on_invalid: OnInvalid | None = None,
         timeout: Timeout = None,
@@ -58,8 +57,8 @@ class RangeUpdates[R](RangeDeletes[R]):
         if not callable(change) or iscoroutinefunction(change):
             raise TypeError(f"update_range first takes a function of a record, and not an async one: {change!r:.80}")
         prefixes = list(islice(prefixes, PREFIXES_MAX + 1)) if isinstance(prefixes, Iterator) else prefixes
-        wanted = Selection(self._declared, self._columns, prefix, prefixes, start, end, startswith, skip_none)
-        bounds = {"start": start, "end": end, "startswith": startswith, "skip_none": skip_none, "prefixes": prefixes}
+        wanted = Selection(self._declared, self._columns, prefix, prefixes, start, end, startswith)
+        bounds = {"start": start, "end": end, "startswith": startswith, "prefixes": prefixes}
         scan = partial(Query.scan, prefix=prefix, on_invalid=on_invalid, **bounds)
         update = _Update(self, change, wanted, scan, timeout)
         if isinstance(self._source, Transaction):

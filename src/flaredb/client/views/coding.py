@@ -62,6 +62,11 @@ class Coding[K, V]:
         stem = prefix.encode() if isinstance(prefix, str) else as_bytes(prefix, "the prefix")
         return Coding(self.codec if codec is None else codec_of(codec), self.prefix + stem)
 
+    @property
+    def has_tuple_keys(self) -> bool:
+        """True for the codecs of ``tuple_keys``."""
+        return self.codec.encode_key is pack
+
     # ------------------------------------------------------------ to bytes
 
     def name(self, key: K) -> bytes:
@@ -115,7 +120,7 @@ class Coding[K, V]:
         low, high, stem = self.bounds(start, end, prefix)
         first = self.prefix + (stem or b"")
         # The NUL that ends a part of a tuple is one inside the part if 0xff follows. No part begins with 0xff.
-        is_part = self.codec.encode_key is pack and first.endswith(b"\x00")
+        is_part = self.has_tuple_keys and first.endswith(b"\x00")
         bounds = self.prefix + (low or b""), self.prefix + high if high else b""
         low, high = overlap(bounds, (first, first + b"\xff" if is_part else prefix_end(first)))
         return low, high or None

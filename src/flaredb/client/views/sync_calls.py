@@ -23,7 +23,14 @@ from flaredb.client.core.errors import (
     ValueTooLargeError,
     shown,
 )
-from flaredb.client.core.limits import Timeout, check_deleted_range, check_exact_ttl, check_number, in_seconds
+from flaredb.client.core.limits import (
+    Timeout,
+    check_deleted_range,
+    check_deleted_tuples,
+    check_exact_ttl,
+    check_number,
+    in_seconds,
+)
 from flaredb.client.core.results import REQUIRED, or_default
 from flaredb.client.pages import Page
 from flaredb.client.runtime.clock import now_ms, now_s
@@ -31,6 +38,7 @@ from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSw
 from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
 from flaredb.client.views.joining import client_of
 from flaredb.model.errors import TIMEOUT_SENTENCE
+from flaredb.tuples import unpack
 
 Ttl = float | timedelta
 
@@ -300,13 +308,17 @@ class TypedWrites[K, V](TypedReads[K, V], TypedDictWrites[K, V]):
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
 
-        An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
+        An empty prefix or bound and a range without bounds raise a ValueError. ``everything=True`` empties the view.
         ``in_batches``: in many transactions, as the database does it. A lone positional bound raises TypeError.
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
+        if self._coding.has_tuple_keys:
+            whole, first, last = (None if key is None else unpack(key) for key in (stem, low, high))
+            check_deleted_tuples(whole or (), first, last)
         options = dict(raw, everything=everything and not self.prefix, in_batches=in_batches, timeout=timeout)
-        self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
+        low, high = self._coding.range(start, end, prefix)
+        self._calls.delete_range(low or None, high, **options)
 
     def expire(self, key: K, ttl: Ttl | None, *, timeout: Timeout = None) -> bool:
         """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing."""
