@@ -304,7 +304,10 @@ def test_none_is_not_guessed_for_a_table_without_field_types(rig, db):
     index = {"name": "due", "columns": columns[1:], "unique": False}
     db.put(Layout(b"", "old").definition, msgspec.json.encode({"format": 1, "key": columns[:1], "indexes": [index]}))
     assert "needs a value" in load(rig, "id,due\na,\n", name="old").err
-    assert "only FlareDB 0.4" in load(rig, '{"id": null, "due": null}\n', name="old").err
+    assert "only FlareDB 0.4" in load(rig, '{"id": "a", "due": null}\n', name="old").err
+    assert "None in the key field id" in load(rig, '{"id": null, "due": null}\n', name="old").err
+    done("delete", "old", "a")
+    db.put(Layout(b"", "old").below("row", None), b'{"id":null,"due":null}')
     assert "cannot hold None in the key" in run("table", "export", "old", "-", "--format", "csv").err
     assert done("export", "old", "-") == '{"id": null, "due": null}\n'
 

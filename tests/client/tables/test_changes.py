@@ -16,7 +16,6 @@ from flaredb.errors import (
     IndexNotReadyError,
     KeyExistsError,
     TableError,
-    TableWarning,
     UniqueError,
 )
 from flaredb.testing import MemoryDatabase
@@ -194,7 +193,7 @@ def test_a_class_that_cannot_fill_an_index_is_refused(db):
     with pytest.raises(CodecError, match="lacks the field token"):
         short.put(Short("web", 3))
     text = make_dataclass("Text", [("token", str)], bases=(Short,))
-    with pytest.raises(CodecError, match="does not fit the field token: int"), pytest.warns(TableWarning):
+    with pytest.raises(TableError, match="token is stored as int"):
         declare(db, {}, text).put(text("web", 3, "a"))
 
 
@@ -385,12 +384,13 @@ def test_rows_that_outlive_the_definition_are_indexed_before_an_index_is_used(db
     with db.transaction(isolation="snapshot") as txn:
         txn.delete_range(prefix=tenant.prefix)
         issues.put(issue(2))
-    with pytest.warns(TableWarning):
+    with pytest.raises(IndexNotReadyError):
         issues.put(issue(3))
+    issues.update(("web", 2), replace)
     with pytest.raises(IndexNotReadyError):
         issues.index("slug").get("s2")
     issues.build_indexes()
-    assert numbers(issues.index("slug").scan()) == [2, 3]
+    assert numbers(issues.index("slug").scan()) == [2]
     assert issues.check()
 
 

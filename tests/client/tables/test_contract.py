@@ -13,7 +13,7 @@ import pytest
 
 import flaredb
 from flaredb.client.tables.stored import Layout
-from flaredb.errors import CodecError, TableError, TableWarning
+from flaredb.errors import CodecError, TableError
 from flaredb.tuples import pack
 from tests.patience import HANG_S
 
@@ -93,13 +93,6 @@ def test_classes_of_one_version_may_add_lack_and_widen_fields(db, first, upgrade
     assert table.get(1).grams == 1500
 
 
-def test_another_type_in_version_1_is_written_with_a_warning(db, first):
-    table, kind = program(db, [("kilos", str)])
-    with pytest.warns(TableWarning, match="kilos is stored as float, but this program declares str"):
-        table.put(kind(3, "many"))
-    assert stored_fields(db)["kilos"].validated
-
-
 def test_an_upgrade_must_set_the_name_that_rows_have(db):
     kind = msgspec.defstruct("Kind", [("id", int), ("net_weight", int)], rename="camel")
     db.table("it", kind, key="id").put(kind(1, 2))
@@ -153,16 +146,16 @@ def test_annotations_tell_zones_details_and_constraints(db):
         table.drop()
 
 
-def test_the_zone_is_learned_without_a_conflict_and_the_other_kind_is_reported(db):
+def test_the_zone_is_learned_without_a_conflict_and_the_other_kind_is_refused(db):
     table, kind = program(db, [("at", datetime)], indexes={"at": "at"})
     table.build_indexes()
     with db.transaction() as txn:
         table.within(txn).put(kind(1, AWARE))
         table.put(kind(2, AWARE))
     table.build_indexes()
-    with pytest.warns(TableWarning, match="at has aware datetimes, but this write has naive ones"):
+    assert stored_fields(db)["at"].zone == "aware"
+    with pytest.raises(CodecError, match="at that is naive, but the field has aware ones"):
         table.put(kind(3, NAIVE))
-    assert table.check().problems == ["the field at has naive datetimes, as in row (3), and aware ones, as in row (1)"]
 
 
 def test_classes_with_different_defaults_change_the_definition_once(db):
@@ -236,7 +229,6 @@ def test_a_watch_loses_no_event_while_the_definition_cannot_be_read(db, first, m
         assert [watch.next(HANG_S).key, watch.next(HANG_S).key] == [8, 9]
 
 
-@pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize("value", [0.5, "some"])
 def test_a_type_that_changed_under_release_0_5_is_no_contradiction(db, value):
     program(db, [GRAMS], TO_GRAMS)[0].build_indexes()

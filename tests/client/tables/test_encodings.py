@@ -13,7 +13,7 @@ from uuid import UUID
 import pydantic
 import pytest
 
-from flaredb.errors import CodecError, TableWarning
+from flaredb.errors import CodecError, TableError
 from flaredb.tuples import pack
 from tests.client.tables.test_contract import LAYOUT, program
 
@@ -63,7 +63,7 @@ def test_a_value_that_would_be_read_as_another_is_refused(db, before, value, aft
     errors = []
     assert list(new.scan(on_invalid=errors.append)) == []
     assert [error.data for error in errors] == [db[LAYOUT.rows + pack((1,))]]
-    with pytest.raises(CodecError, match="is misread") if upgrades else pytest.warns(TableWarning):
+    with pytest.raises(CodecError if upgrades else TableError, match="is misread" if upgrades else "cannot write"):
         new.build_indexes()
     with pytest.raises(CodecError, match="is misread"):
         new.redefine()

@@ -13,7 +13,7 @@ from uuid import UUID
 import pytest
 
 import flaredb
-from flaredb.errors import CodecError, IndexNotReadyError, TableError, TableWarning, UniqueError
+from flaredb.errors import CodecError, IndexNotReadyError, TableError, UniqueError
 from flaredb.tuples import pack
 from tests.client.tables.accounts import account, accounts
 from tests.client.tables.test_changes import one_batch
@@ -129,7 +129,7 @@ def test_a_stored_contract_is_enforced_and_its_version_can_be_lowered(db):
     second = visits(db, VISIT_UPGRADES[0])
     assert second.roll_back(2)
     assert list(second.scan()) == [VISIT]
-    with pytest.warns(TableWarning, match="has aware datetimes"):
+    with pytest.raises(CodecError, match="has aware ones"):
         second.put(replace(VISIT, id=2, at=datetime(2026, 1, 5)))
     assert second.rewrite("save") == 0
 

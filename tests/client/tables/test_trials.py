@@ -12,7 +12,7 @@ import pytest
 
 import flaredb
 from flaredb.client.tables import sync_rows, sync_trial
-from flaredb.errors import CodecError, TableError, TableWarning, UniqueError
+from flaredb.errors import CodecError, TableError, UniqueError
 from tests.client.tables.test_changes import one_batch
 from tests.client.tables.test_contract import (
     AWARE,
@@ -90,7 +90,7 @@ def test_the_new_release_deletes_and_replaces_the_rows_that_its_upgrade_cannot_t
         new.put(kind(0, 5, "0"))
     new.delete(0)
     new.delete_many([1])
-    with pytest.raises(TableError, match="half way"), db.transaction() as txn, pytest.raises(UniqueError):
+    with db.transaction() as txn, pytest.raises(UniqueError):
         new.within(txn).put(kind(2, 5, "3"))
     assert old.check() == flaredb.TableCheck(2, {"kilos": 2, "note": 2}, [], [])
     new.put(kind(2, 5, "2"))
@@ -110,25 +110,18 @@ def test_the_new_release_deletes_a_row_that_its_upgrade_makes_a_duplicate(db):
 def test_a_release_can_fill_the_field_of_a_new_unique_index_row_by_row(db, first):
     new, kind = program(db, [GRAMS], {"grams": lambda _: 0}, indexes={"grams": flaredb.Unique("grams")})
     assert new.check_upgrade().problems
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        new.put(kind(9, 9))
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        new.put(kind(2, 1))
+    new.put(kind(2, 1))
     new.build_indexes()
-    assert new.check().entries == {"grams": 3}
+    assert new.check().entries == {"grams": 2}
 
 
-def test_duplicates_in_a_new_index_stop_neither_a_write_of_the_same_version_nor_a_rewrite(db):
+def test_duplicates_in_a_new_index_do_not_stop_a_rewrite(db):
     old, kind = program(db, [NOTE])
     old.put_many([kind(1, "a"), kind(2, "a")])
-    same, kind = program(db, [NOTE], indexes=(indexes := {"note": flaredb.Unique("note")}))
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        same.put(kind(3, "a"))
-    new, _ = program(db, [NOTE], {}, indexes=indexes)
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        new.rewrite("number", lambda it: replace(it, note=str(it.id)))
+    new, _ = program(db, [NOTE], {}, indexes={"note": flaredb.Unique("note")})
+    new.rewrite("number", lambda it: replace(it, note=str(it.id)))
     new.build_indexes()
-    assert new.check().entries == {"note": 3}
+    assert new.check().entries == {"note": 2}
 
 
 def test_changing_values_stop_a_write_and_are_saved_by_a_build_even_after_a_crash(db, first):
@@ -157,9 +150,12 @@ def test_a_class_that_reads_other_index_values_is_tried_for_duplicates(db):
 @pytest.mark.parametrize(("fields", "text"), [([], "lacks the field at"), ([("at", datetime)], "has naive datetimes")])
 def test_an_index_that_the_release_could_not_use_is_reported(db, fields, text):
     old, kind = program(db, [("at", datetime)], indexes={"at": "at"})
-    old.put_many([kind(1, AWARE), kind(2, NAIVE if fields else AWARE)])
-    new, _ = program(db, fields, {})
+    old.put_many([kind(1, AWARE), kind(2, AWARE)])
+    new, _ = program(db, fields, {"at": lambda row: NAIVE if row["id"] == 2 else AWARE} if fields else {})
     assert text in new.check_upgrade().problems[0]
+    with pytest.raises(TableError, match=text):
+        new.delete(9)
+    assert old.count() == 2
     new.build_indexes()
     new.drop_index("at")
     assert new.check_upgrade()
@@ -269,7 +265,7 @@ def test_a_value_that_an_alias_reads_is_not_lost(db):
 
 
 @pytest.mark.parametrize("upgrades", [{}, {2: {}}, {2: {"tags": lambda row: row["tags"]}}])
-def test_a_model_that_converts_an_earlier_type_works_in_any_version(db, upgrades):
+def test_a_model_that_converts_an_earlier_type_writes_only_in_a_new_version(db, upgrades):
     pydantic = pytest.importorskip("pydantic")
 
     class Post(pydantic.BaseModel):
@@ -285,7 +281,8 @@ def test_a_model_that_converts_an_earlier_type_works_in_any_version(db, upgrades
     old.put(kind(1, "a,b"))
     new = db.table("it", Post, key="id", version=len(upgrades) + 1, upgrades=upgrades)
     assert new.get(1).tags == ["a", "b"]
-    with pytest.warns(TableWarning, match="stored as str"):
+    with pytest.raises(TableError, match="stored as str"):
         new.build_indexes()
+    new = db.table("it", Post, key="id", version=len(upgrades) + 2, upgrades=upgrades | {len(upgrades) + 2: {}})
     new.put(Post(id=2, tags=["c"]))
     assert [post.tags for post in new.scan()] == [["a", "b"], ["c"]]

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 import flaredb
-from flaredb.errors import CodecError, ConflictError, IndexNotReadyError, TableError, TableWarning, UniqueError
+from flaredb.errors import CodecError, ConflictError, IndexNotReadyError, TableError, UniqueError
 from flaredb.tuples import pack
 from tests.client.tables.test_changes import one_batch
 from tests.client.tables.test_tables import MODES
@@ -349,24 +349,6 @@ def test_reads_by_key_take_one_request_whether_they_find_a_row_or_not(db, old, m
     for key in [1, 9] * 10:
         old.get(key)
     assert len(asked) == 20 + 1
-
-
-@pytest.mark.parametrize("stored", [{}, {"email": "email"}])
-def test_a_write_warns_of_a_unique_index_that_is_not_enforced(db, stored):
-    db.table("users", User, key="id", indexes=stored).put(User(1, "a"))
-    users = db.table("users", User, key="id", indexes={"email": flaredb.Unique("email")})
-    with pytest.warns(TableWarning, match="'email' .* not enforced yet") as warned:
-        users.put(User(2, "b"))
-    assert [(each.filename, "drop_index" in str(each.message)) for each in warned] == [(__file__, bool(stored))]
-    users.drop_index("email")
-    users.build_indexes()
-    users.put(User(3, "c"))
-
-
-def test_a_write_warns_of_none_in_the_key(db):
-    kind = make_dataclass("Person", [("name", str), ("id", int | None, None)])
-    with pytest.warns(TableWarning, match="None in the key field id"):
-        db.table("people", kind, key="id").put_many([kind("a", 1), kind("b")])
 
 
 def test_a_factory_of_a_field_that_is_excluded_or_not_compared_does_not_stop_reads(db):

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from difflib import get_close_matches
 
 from msgspec.structs import replace
 
 from flaredb.client.tables.encodings import misread_paths
-from flaredb.client.tables.fields import folded, sample_row, zones_in
-from flaredb.client.tables.stored import Definition, Field, Row, StoredUpgrade
+from flaredb.client.tables.fields import folded, sample_row
+from flaredb.client.tables.stored import Definition, Field, Row, StoredIndex, StoredUpgrade
 from flaredb.client.tables.versions import Versions
 
 _TEXTS = {"str", "uuid", "date", "datetime", "time", "timedelta", "decimal", "bytes", "utf8"}
@@ -24,7 +24,7 @@ def contradictions(
 ) -> Iterator[str]:
     """Why the program may mean something else by a version than those that have written the table.
 
-    ``converts``: the class can read values of other types, as Pydantic's do. Those then cause only a warning.
+    ``converts``: the class can read values of other types, as Pydantic's do. Only its writes are then refused.
     """
     recorded = {each.version: each for each in stored.upgrades}
     for number, own in versions.declared.items():
@@ -134,12 +134,20 @@ def former_names(stored: Definition, fields: tuple[Field, ...], other_names: Map
 
 
 def changed_types(stored: Definition, fields: tuple[Field, ...]) -> list[str]:
-    """The fields whose stored values the class may not read as they were meant."""
+    """The fields in which the class and the table's earlier writers would refuse or misread each other's values."""
+    if stored.version > 1 and not stored.detailed:  # 0.5 does not record a changed type
+        return []
     return [
         text
         for known, field in _pairs(stored, fields)
-        for text in (misread_paths(known, field).values() if _reads(field, known) else [_difference(known, field)])
+        if not known.provisional
+        for text in ([_difference(known, field)] if _unrelated(known, field) else misread_paths(known, field).values())
     ]
+
+
+def wider_fields(stored: Definition, fields: tuple[Field, ...]) -> dict[str, Field]:
+    """The stored fields that can hold more than the class's, as a float does beside an int."""
+    return {known.name: known for known, own in _pairs(stored, fields) if _reads(known, own) and not _reads(own, known)}
 
 
 def misread_fields(stored: Definition, fields: tuple[Field, ...]) -> list[tuple[Field, Field]]:
@@ -147,11 +155,13 @@ def misread_fields(stored: Definition, fields: tuple[Field, ...]) -> list[tuple[
     return [pair for pair in _pairs(stored, fields) if misread_paths(*pair)]
 
 
-def other_zones(stored: Definition, rows: Sequence[Row]) -> Iterator[str]:
-    """The fields in which these rows have the other kind of datetime."""
-    for field in stored.fields:
-        if field.zone and (other := zones_in(rows, field.name) - {field.zone}):
-            yield f"the field {field.name} has {field.zone} datetimes, but this write has {other.pop()} ones"
+def unenforced(stored: Definition, declared: Iterable[StoredIndex]) -> list[StoredIndex]:
+    """The unique indexes whose duplicates neither the key nor a complete index rules out."""
+    if not (unique := [index for index in declared if index.unique]):
+        return []
+    distinct = (stored.key, *(index.columns for index in stored.indexes if index.ready and index.unique))
+    enforced = [{(column.name, column.each) for column in columns} for columns in distinct]
+    return [index for index in unique if not any(map({(c.name, c.each) for c in index.columns}.issuperset, enforced))]
 
 
 def _pairs(stored: Definition, fields: tuple[Field, ...]) -> list[tuple[Field, Field]]:

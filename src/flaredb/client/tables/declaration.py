@@ -12,11 +12,18 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError, TableWarning
+from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError
 from flaredb.client.tables.contract import changed_types, contradictions, former_names, misread_fields, misspelled
-from flaredb.client.tables.encodings import misread_value
+from flaredb.client.tables.encodings import misread_paths, misread_value
 from flaredb.client.tables.factories import changing_default, has_factories
-from flaredb.client.tables.fields import declared_fields, is_outdated, observed_fields, other_names, with_class
+from flaredb.client.tables.fields import (
+    declared_fields,
+    is_outdated,
+    observed_fields,
+    other_names,
+    with_class,
+    zones_in,
+)
 from flaredb.client.tables.records import RecordType, record_type, suggestion
 from flaredb.client.tables.stored import (
     FORMAT,
@@ -33,7 +40,6 @@ from flaredb.client.tables.stored import (
 )
 from flaredb.client.tables.versions import Upgrades, Versions
 from flaredb.tuples import Key, pack, pack_part
-from flaredb.values.errors import warn_caller
 from flaredb.values.models import is_model
 
 CONFIRM_AGAIN_S = 1
@@ -119,6 +125,8 @@ class Declaration[R]:
         self._complete: Definition | None = None
         self._ready: dict[str, tuple[Definition, StoredIndex]] = {}
         """The last result of ``ready_index`` for each name."""
+        self.seen_zones: dict[tuple[int, int, str], str] = {}
+        """The kinds of datetimes that rows have shown, by the table's id, its version and the field."""
         self._derives: dict[str, bool] = {}
         self._former_names: dict[str, str] = {}
         self._misread: tuple[int, list[tuple[Field, Field]]] = 1, []
@@ -248,18 +256,34 @@ class Declaration[R]:
                 f"{self.versions.current}: a newer program has upgraded the table"
             )
 
+    def check_types(self, definition: Definition) -> None:
+        """Errors: TableError if this class must not write, because it stores a field in another way."""
+        if definition is not self._complete and (found := "; ".join(changed_types(definition, self.fields))):
+            raise TableError(
+                f"this class cannot write to table {self.layout.name!r}: {found}. Declare the next version, with an "
+                "upgrade of that field; if no row relies on the stored form, call redefine()"
+            )
+
+    def check_meaning(self, definition: Definition, columns: tuple[Column, ...]) -> None:
+        """Errors: TableError if this class would name other rows by values of these columns than it means."""
+        names = {column.name for column in columns}
+        for known, own in misread_fields(definition, self.fields) if self._misread[1] else ():
+            for why in misread_paths(known, own).values() if own.name in names else ():
+                raise TableError(
+                    f"this class would find the wrong rows of table {self.layout.name!r}, because {why}: store it as "
+                    "before, or convert the rows"
+                )
+
     def with_fields(
         self, definition: Definition, rows: Sequence[Row], is_written: bool = False, replaces: bool = False
     ) -> Definition:
-        """``definition`` with what it must know of the class, which has made ``rows``. Warns of changed types.
+        """``definition`` with what it must know of the class, which has made ``rows``.
 
         Each change makes open transactions fail, so the rest is added only if the definition ``is_written`` anyway.
         ``replaces``: the types and defaults of this class count, whatever other classes have declared.
         """
         if definition is self._complete and not replaces:
             return definition
-        for text in changed_types(definition, self.fields):
-            warn_caller(f"table {self.layout.name!r}: {text}: declare the next version, with an upgrade", TableWarning)
         upgrades = self.versions.recorded(definition)
         if is_written or replaces or upgrades != definition.upgrades or is_outdated(definition, self.fields):
             new = replace(with_class(definition, observed_fields(self.records, rows), replaces), upgrades=upgrades)
@@ -267,6 +291,14 @@ class Declaration[R]:
                 return new
         self._complete = definition
         return definition
+
+    def unknown_zones(self, definition: Definition, rows: Sequence[Row]) -> list[str]:
+        """The fields in which these rows have a kind of datetime that the table is not known to have."""
+        if not (names := [field.name for field in self.fields if field.type == "datetime"]):
+            return []
+        recorded = {field.name: field.zone for field in definition.fields}
+        known = (recorded.get(name) or self.seen_zones.get((definition.id, definition.version, name)) for name in names)
+        return [name for name, zone in zip(names, known, strict=True) if zones_in(rows, name) - {zone}]
 
     def newly_derived(self, definition: Definition, row: Row) -> set[str]:
         """The indexed fields that the class computes, unknown to the definition. ``row``: one of the class."""
@@ -304,6 +336,7 @@ class Declaration[R]:
             state = "was dropped, or never built" if stored is None else "is not complete yet"
             state += " after an upgrade that may change its fields" * bool(stored and stored.rebuilding)
             raise IndexNotReadyError(f"index {name!r} of table {self.layout.name!r} {state}: call build_indexes()")
+        self.check_meaning(definition, stored.columns)
         self._ready[name] = definition, stored
         return stored
 

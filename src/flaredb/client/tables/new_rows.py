@@ -9,14 +9,12 @@ from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.core.txn.state.read_view import Changes
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import Row, defaults_of, encode_row
-from flaredb.client.tables.traps import traps
 
 
 def guess_new(declared: Declaration[Any], given: dict[bytes, Row], pairs: Changes, ttl: Any) -> Guess | None:
     """The write that is right if the table has the assumed definition, and lacks these rows and their unique values.
 
-    ``pairs``: the stored key and the JSON of each row. None: a row may be refused or warned of, or may change the
-    definition.
+    ``pairs``: the stored key and the JSON of each row. None: a row may be refused, or may change the definition.
     """
     layout, stored = declared.layout, declared.assumed
     if stored is None or declared.newly_derived(definition := layout.parse(stored), next(iter(given.values()))):
@@ -37,6 +35,8 @@ def guess_new(declared: Declaration[Any], given: dict[bytes, Row], pairs: Change
                 values |= dict.fromkeys(entries)
     except CodecError:
         return None
-    if any(traps(layout.name, declared.indexes.values(), definition, list(given.values()))):
+    new = list(given.values())
+    has_none = any(row.get(column.name) is None for column in definition.key for row in new)
+    if has_none or declared.unknown_zones(definition, new):
         return None
     return Guess(writes, values | {layout.definition: stored}, stable=layout.definition, ttl=ttl)

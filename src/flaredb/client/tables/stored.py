@@ -330,6 +330,11 @@ class Layout:
         error.index = index.name
         return error
 
+    def keyless(self, key: bytes, column: Column) -> CodecError:
+        """The error for a new row with None in its key."""
+        why = "tables do not assign keys, so give each record a value, such as db.new_id()"
+        return self.unfit(key, f"has None in the key field {column.name}: {why}")
+
     def unfit(self, key: bytes | None, why: str) -> CodecError:
         """The error for a row that cannot be used. A watch does not know the key, and adds it."""
         if key is None:

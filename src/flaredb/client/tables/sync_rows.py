@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from flaredb.client.core.errors import (
     CodecError,
@@ -16,11 +17,12 @@ from flaredb.client.core.errors import (
     TableError,
     TransactionError,
 )
+from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import Definition, Row, StoredIndex, defaults_of, encode_row, shown_key, span
+from flaredb.client.tables.sync_admission import Admission
 from flaredb.client.tables.sync_definition import store_definition
 from flaredb.client.tables.sync_trial import Purpose, require_trial
-from flaredb.client.tables.traps import warn_of_traps
 from flaredb.client.txn.sync_transaction import Transaction
 
 Keys = list[bytes]
@@ -67,13 +69,21 @@ class Rows[R]:
     """One write to a table in a transaction: ``read`` the rows, set their changes, and ``write``."""
 
     definition: Definition
+    """A write stores a change of it only with its rows, so that a refused write changes nothing."""
+
+    _saved: Definition
+    """The definition that the transaction has."""
+
     _guard: _Guard
     _stored = b""
     _has_admitted = False
     """The definition lets this class write new rows."""
 
-    _must_write = False
-    """The version may rise only if ``write`` replaces the rows that the trial has skipped."""
+    is_rewrite = False
+    """It may fill or correct the fields of a ``Unique``, whose build then looks for duplicates."""
+
+    converts = False
+    """The rows come from another class, so the recorded kinds of datetimes do not bind them."""
 
     needs_rewrite = False
     """``read`` has replaced the definition for a job, which must now save all rows."""
@@ -85,7 +95,7 @@ class Rows[R]:
         self.changes: dict[bytes, Change] = {}
 
     def read(self, keys: Iterable[bytes], purpose: Purpose = "write") -> None:
-        """Lock and read rows into ``changes``, and read the definition. This creates or upgrades the table."""
+        """Lock and read rows into ``changes``, and the definition. This creates the table, or tries its upgrade."""
         txn, layout, declared = self._txn, self._layout, self._declared
         wanted = [key for key in keys if key not in self.changes]
         names = [layout.rows + key for key in wanted]
@@ -97,7 +107,8 @@ class Rows[R]:
             stored = msgspec.json.encode(declared.new_definition(txn.start_ts, is_empty))
             txn.put(layout.definition, stored)
         upgraded = (declared.overriding if purpose == "redefine" else declared.definition)(stored, txn.start_ts)
-        self.definition, self._stored = layout.parse(stored), stored
+        self.definition = self._saved = layout.parse(stored)
+        is_tried, self._stored = stored == self._stored, stored
         self._guard = txn.join().add(layout.definition, _Guard(layout.definition, stored))
         for key, name, data in zip(wanted, names, found, strict=True):
             if data is None:
@@ -105,21 +116,21 @@ class Rows[R]:
             else:
                 row, error, misread = self._upgraded(key, data)
                 self.changes[key] = Change(data, row, row, txn.join().expiry_of(name), error, misread)
-        if upgraded.version > self.definition.version or purpose == "redefine":
+        if (upgraded.version > self.definition.version and not is_tried) or purpose == "redefine":
             unreadable = {change.error is not None for change in self.changes.values() if change.data is not None}
             if purpose == "delete" and unreadable == {True}:
                 return  # the version stays, so such rows can be deleted one by one
             self.needs_rewrite = require_trial(txn, declared, self.definition, upgraded, purpose, set(names))
-            self._must_write = True in unreadable
-            self._guard.unfinished += self._must_write
-        self.redefine(upgraded)
+        self.definition = upgraded
+        if purpose not in ("write", "put", "delete"):
+            self.redefine(upgraded)
 
     def settled_definition(self) -> bytes | None:
         """The definition for ``guess_new``; None if this write has changed it, or an index has yet to be built."""
-        ready = {index.name for index in self.definition.indexes if index.ready}
-        is_settled = ready >= self._declared.indexes.keys() and not self._txn.join().has_written(
-            self._layout.definition
-        )
+        definition, declared = self.definition, self._declared.indexes
+        is_built = {index.name for index in definition.indexes if index.ready} >= declared.keys()
+        is_written = self._txn.join().has_written(self._layout.definition)
+        is_settled = is_built and not is_written and not unenforced(definition, declared.values())
         return self._stored if is_settled and (self._has_admitted or self._stored == self._declared.assumed) else None
 
     def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, CodecError | None, CodecError | None]:
@@ -139,8 +150,9 @@ class Rows[R]:
 
     def redefine(self, new: Definition) -> None:
         """Replace the definition that was read. Errors: ConflictError."""
-        if new is not self.definition and new != self.definition:
-            self.definition = store_definition(self._txn, self._layout, self.definition, new)
+        if new is not self._saved and new != self._saved:
+            self._saved = store_definition(self._txn, self._layout, self._saved, new)
+        self.definition = self._saved
 
     def put(self, key: bytes, row: Row, ttl: Any, is_insert: bool) -> None:
         """Set the change of a row that was read. Errors: KeyExistsError for an insert; CodecError."""
@@ -148,6 +160,10 @@ class Rows[R]:
         if is_insert and change.new is not None:
             text = f"table {self._layout.name!r} already has a row with the key {shown_key(key)}"
             raise KeyExistsError(text, key=self._layout.rows + key)
+        if not is_insert or change.old is None:  # an update may leave a stored row under such a key
+            for column in self.definition.key:
+                if row.get(column.name) is None:
+                    raise self._layout.keyless(key, column)
         is_merged = change.new is not None and change.error is None
         change.new = self._declared.records.keeping_unknown(change.new or {}, row) if is_merged else row
         change.ttl, change.error = ttl, None
@@ -187,16 +203,21 @@ class Rows[R]:
             self.read(missing)
 
     def _admit(self, is_build: bool) -> None:
-        """Refuse new rows that could leave an index wrong, or that cannot be upgraded. Warn of likely mistakes.
+        """Refuse new rows that could leave an index wrong, or that cannot be upgraded, or that break the declaration.
 
         The definition learns of the class only here, so that a delete adds nothing to a full disk.
         """
         declared, name = self._declared, self._layout.name
+        if any(change.new is None and change.old is not None for change in self.changes.values()):
+            declared.check_meaning(self.definition, self.definition.key)
         written = [change for change in self.changes.values() if change.new is not None]
         for change in written:
             if change.error is not None:
                 raise change.error
-        if is_build or not (changed := [each.new for each in written if each.new and each.new != each.old]):
+        if is_build or all(each.new is each.old for each in written):
+            return
+        declared.check_types(self.definition)
+        if not (changed := [each.new for each in written if each.new and each.new != each.old]):
             return
         for index in self.definition.indexes:
             if index.rebuilding and index.unique:
@@ -210,16 +231,23 @@ class Rows[R]:
                         f"a newer class computes the field {column.name} for the index {index.name!r} of table "
                         f"{name!r}, so a class that lacks this field cannot write rows"
                     )
-        warn_of_traps(name, declared.indexes.values(), self.definition, changed)
-        is_written = self._txn.join().has_written(self._layout.definition)
-        self.redefine(declared.with_fields(self.definition, changed, is_written))
+        pairs = {key: (each.old, each.new) for key, each in self.changes.items()}
+        admission = Admission(self._txn, declared, self.definition, pairs)
+        if not self.is_rewrite:
+            admission.require_unique()
+        zones = {} if self.converts else admission.zones()
+        is_written = self.definition is not self._saved or self._txn.join().has_written(self._layout.definition)
+        new = declared.with_fields(self.definition, changed, is_written or bool(zones))
+        if zones:
+            new = replace(new, fields=tuple(replace(f, zone=zones.get(f.name, f.zone)) for f in new.fields))
+        self.definition = new
         self.note_derived(changed[0])
         self._has_admitted = True
 
     def note_derived(self, row: Row) -> None:
         """Let the definition say which indexed fields the class computes, as found with one of its rows."""
         if names := self._declared.newly_derived(self.definition, row):
-            self.redefine(self.definition.with_derived(names))
+            self.definition = self.definition.with_derived(names)
 
     def write(self, built: StoredIndex | None = None) -> None:
         """Write all changes, or none. ``built``: maintain only this index, and refuse duplicates that it had before.
@@ -306,7 +334,9 @@ class Rows[R]:
                 has_written = True
             if deletes:
                 self._txn.delete_many(deletes)
+                has_written = True
+            self.redefine(self.definition)
         except ValueError, NotSupportedError, TransactionError:  # the call that raises these has written nothing
             self._guard.unfinished -= not has_written
             raise
-        self._guard.unfinished -= 1 + self._must_write
+        self._guard.unfinished -= 1

@@ -50,6 +50,9 @@ class StoredTable(Declaration[VersionedRow]):
     def check_version(self, version: int) -> None:
         """It can use every version."""
 
+    def check_meaning(self, definition: Definition, columns: tuple[Column, ...]) -> None:
+        """It takes values as they are stored."""
+
     def upgraded(self, key: bytes | None, *_arguments: Any, **_named: Any) -> Row:
         """Errors: CodecError, which leaves a row that can be deleted."""
         raise self.layout.unfit(key, "can be upgraded only by the application")
