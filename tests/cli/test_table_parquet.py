@@ -65,7 +65,6 @@ CLASSES = {
 }
 
 
-@pytest.mark.filterwarnings("ignore:the column .* is text")
 @pytest.mark.parametrize("name", CLASSES)
 def test_every_type_comes_back(db, tmp_path, name, monkeypatch):
     monkeypatch.setattr("flaredb.cli.table.exporting.BATCH_ROWS", 2)

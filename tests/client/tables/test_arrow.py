@@ -12,7 +12,7 @@ import pytest
 
 import flaredb
 from flaredb import tuples
-from flaredb.errors import CodecError, ConversionWarning
+from flaredb.errors import CodecError
 from flaredb.testing import AsyncMemoryDatabase
 from tests.client.tables.issues import declare, issue
 from tests.client.tables.test_load import Note, table_of
@@ -92,11 +92,10 @@ def test_it_shows_one_moment_with_defaults_and_upgrades(db):
         lambda data, sql: sql.from_arrow(data).order("id"),
     ],
 )
-@pytest.mark.filterwarnings("ignore:the column .more. is read as JSON")
 def test_records_come_back_from_other_libraries(db, orders, through):
     copy = db.table("copy", Order, key="id")
     with duck() as sql:
-        assert copy.load(through(orders.to_arrow(), sql)) == 3
+        assert copy.load(through(orders.to_arrow(), sql), is_json={"more": True}) == 3
     assert list(copy.scan()) == ORDERS
 
 
@@ -106,17 +105,26 @@ def test_an_id_that_pandas_has_rounded_is_refused(orders):
     assert list(orders.scan()) == ORDERS
 
 
-def test_a_guess_warns(db):
-    with pytest.warns(ConversionWarning, match="read as JSON"):
-        table_of(db, int | str).load(pa.table({"id": [1], "a": ["12"]}))
+@pytest.mark.parametrize("form", [lambda data: data, pl.from_arrow, lambda data: data.to_pandas()])
+def test_text_that_may_be_json_is_refused_until_the_caller_says_what_it_is(db, form):
+    table, source = table_of(db, int | str), form(pa.table({"id": [1, 2], "a": ["12", '"b"']}))
+    with pytest.raises(CodecError, match=r"column 'a'.*is_json=\{'a': True\} or is_json=\{'a': False\}"):
+        table.load(source)
+    with pytest.raises(ValueError, match="'b', which is no field"):
+        table.load(source, is_json={"b": True})
+    assert table.count() == 0
+    for is_json, values in ((True, [12, "b"]), (False, ["12", '"b"'])):
+        table.load(source, is_json={"a": is_json})
+        assert [each.a for each in table.scan()] == values
 
 
-def test_a_field_without_a_column_is_refused(db):
+def test_an_extra_field_is_refused_because_it_would_get_no_column(db):
     kind = pydantic.create_model("It", id=int, __config__={"extra": "allow"})
     (table := db.table("it", kind, key="id")).put_many([kind(id=1), kind(id=2, a=3)])
-    assert table.to_arrow(end=2).to_pylist() == [{"id": 1}]
     with pytest.raises(CodecError, match="extra field a,"):
         table.to_arrow()
+    assert table.to_arrow(1).to_pylist() == [{"id": 1}]
+    assert db.table("it", pydantic.create_model("It", id=int), key="id").to_arrow()["id"].to_pylist() == [1, 2]
 
 
 def test_types_that_arrow_lacks_are_refused(db):
@@ -172,7 +180,7 @@ def test_a_column_that_no_type_holds_is_text_and_loads_back(db, values):
     table = table_of(db, type(values[0]))
     table.load({"id": n, "a": value} for n, value in enumerate(values))
     data = table.to_arrow()
-    assert pa.types.is_string(data["a"].type) or pa.types.is_large_string(data["a"].type)
+    assert data["a"].type == pa.string()
     table.drop()
     table.load(data)
     assert [it.a for it in table.scan()] == values

@@ -19,7 +19,7 @@ from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck, pa, pd, pl
 from tests.patience import HANG_S
 
-pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("ignore:the column .* is read as JSON")]
+pytestmark = pytest.mark.thorough
 
 NOON, HOUR = datetime(2020, 1, 2, 12, tzinfo=UTC), timedelta(hours=1)
 YEARS = datetime(1700, 1, 1), datetime(2200, 1, 1)
@@ -126,7 +126,7 @@ def test_every_type_comes_back_after_a_calculation(db, through):
         for part in (NO_ROWS, ONLY_NONE, MIXED):
             copy.drop()
             assert (data := table.to_arrow(part)).schema == table.to_arrow().schema
-            assert copy.load(through(data, sql)) == len(data)
+            assert copy.load(through(data, sql), is_json={"more": True}) == len(data)
             assert list(copy.scan()) == list(map(computed, table.scan(part)))
         stored = list(db.scan())
         table.load(table.to_arrow())

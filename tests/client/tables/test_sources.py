@@ -1,6 +1,5 @@
 """load changes and drops nothing in silence, and reads folders and datasets with little memory."""
 
-from contextlib import nullcontext
 from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Any
@@ -8,7 +7,7 @@ from typing import Any
 import pytest
 
 from flaredb.client.tables import repeated_keys
-from flaredb.errors import CodecError, ConversionWarning, TableWarning
+from flaredb.errors import CodecError
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import ds, duck, pa, pd, pl, pq
 
@@ -17,33 +16,31 @@ with_frames = pytest.mark.thorough
 
 
 @pytest.mark.parametrize("in_memory", [2, 100])
-def test_keys_that_occur_twice_are_counted_across_batches(db, monkeypatch, in_memory):
+def test_a_load_stops_before_a_row_replaces_an_earlier_one(db, monkeypatch, in_memory):
     monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 3)
     monkeypatch.setattr(repeated_keys, "KEYS_IN_MEMORY", in_memory)
     notes = db.table("notes", Note, key="id")
     for _ in range(2):  # stored rows do not count
         assert notes.load(map(Note, range(8))) == 8
-    with pytest.warns(TableWarning, match=r"3 of 9 rows .* first row 5 .* with \(4\)"):
-        assert notes.load(map(Note, [0, 1, 2, 3, 4, 4, 5, 0, 2], "abcdefghi", strict=False)) == 9
-    assert notes.get(0).text == "h"
+    for keys, at in (([0, 0], 1), ([0, 1, 2, 3, 4, 4], 5), ([0, 1, 2, 3, 4, 5, 6, 2], 7)):
+        with pytest.raises(CodecError, match=rf"row {at} .* key \({keys[-1]}\).* last_wins=True"):
+            notes.load(Note(key, "later" if n == at else "") for n, key in enumerate(keys))
+        assert list(notes.scan()) == list(map(Note, range(8)))
+    assert notes.load(map(Note, [0, 1, 2, 3, 4, 4, 5, 0, 2], "abcdefghi", strict=False), last_wins=True) == 9
+    assert [each.text for each in notes.scan(limit=6)] == list("hbidfg")
 
 
-def test_a_load_is_complete_without_a_temporary_file(db, monkeypatch):
+def test_without_a_temporary_file_a_long_load_needs_last_wins(db, monkeypatch):
     monkeypatch.setattr(repeated_keys, "KEYS_IN_MEMORY", 2)
     monkeypatch.setattr(repeated_keys, "_temporary_set", lambda: open("/"))  # noqa: SIM115
-    with pytest.warns(TableWarning, match="could not look for repeated keys"):
-        assert db.table("notes", Note, key="id").load(map(Note, range(5))) == 5
+    notes = db.table("notes", Note, key="id")
+    with pytest.raises(OSError, match=r"cannot look for repeated keys.*last_wins=True"):
+        notes.load(map(Note, range(5)))
+    assert notes.load(map(Note, range(5)), last_wins=True) == 5
 
 
-@pytest.mark.parametrize("kind", [Any, int | str])
-@pytest.mark.parametrize("texts", [['"dark"'], ["plain", "[1]"], ["30", "40"]])
-def test_rows_with_the_json_of_a_frame_get_a_warning(db, kind, texts):
-    with pytest.warns(ConversionWarning, match="looks like the JSON"):
-        table_of(db, kind).load({"id": at, "a": each} for at, each in enumerate(texts))
-
-
-@pytest.mark.parametrize("texts", [["10115", "01067"], ["[draft]", '"a" or "b"'], ["12", 12, "13"]])
-def test_other_text_gets_none(db, texts):
+@pytest.mark.parametrize("texts", [["10115", "01067"], ['"dark"', "[1]"], ["30", "40"], ["12", 12, "13"]])
+def test_text_in_dicts_stays_text(db, texts):
     (table := table_of(db, Any)).load({"id": at, "a": each} for at, each in enumerate(texts))
     assert [each.a for each in table.scan()] == texts
 
@@ -73,24 +70,23 @@ INDEXES = {
 @with_frames
 @each_form
 @pytest.mark.parametrize("index", INDEXES.values(), ids=INDEXES)
-def test_an_index_without_a_name_is_not_dropped_in_silence(db, tmp_path, form, index):
+def test_an_index_without_a_name_is_refused(db, tmp_path, form, index):
     notes, frame = db.table("notes", Note, key="id"), pd.DataFrame({"id": [7, 8, 9], "text": list("abc")}, index())
-    with pytest.warns(ConversionWarning, match="index has no name"):
-        assert notes.load(form(frame, tmp_path)) == 3
+    with pytest.raises(CodecError, match=r"index has no name.*rename_axis"):
+        notes.load(form(frame, tmp_path))
+    assert notes.count() == 0
     with pytest.raises(CodecError, match="lacks this column of the key, and its index has no name"):
         notes.load(form(frame.drop(columns="id"), tmp_path))
 
 
 @with_frames
 @each_form
-def test_integers_are_row_numbers_unless_a_field_lacks_its_column(db, tmp_path, form):
+def test_what_a_filter_leaves_of_the_row_numbers_is_left_out(db, tmp_path, form):
     frame = pd.DataFrame({"id": range(9), "text": list("abcdefghi")})
     for each in (frame, frame.iloc[[8, 2, 3]], frame[5:], frame.set_index("text", drop=False)):
         assert db.table("notes", Note, key="id").load(form(each, tmp_path)) == len(each)
     sales = db.table("sales", make_dataclass("Sale", [("year", int, 0)], bases=(Note,)), key="id")
-    assert sales.load(form(frame, tmp_path)) == 9
-    with pytest.warns(ConversionWarning, match="index has no name"):
-        sales.load(form(frame[:3].set_axis([2020, 2021, 2024]), tmp_path))
+    assert sales.load(form(frame.iloc[[8, 2, 3]], tmp_path)) == 3
 
 
 def view_of(items, kind=None):
@@ -274,12 +270,14 @@ def test_a_part_of_a_partitioned_folder_has_the_columns_of_its_path(db, tmp_path
 
 
 @with_frames
-def test_a_single_file_gets_no_column_from_its_folder_and_says_so(db, tmp_path):
+def test_a_single_file_is_refused_if_its_folder_may_be_a_column(db, tmp_path):
     notes = db.table("notes", Note, key="id")
     notes.load(write(tmp_path / "Text=a" / "0.parquet", id=[1], text=["b"]))
-    with pytest.warns(ConversionWarning, match="text gives no column to a single file"):
-        notes.load(write(tmp_path / "text=a" / "0.parquet", id=[2]))
-    assert list(notes.scan()) == [Note(1, "b"), Note(2)]
+    with pytest.raises(CodecError, match=r"text gives no column to a single file.*ParquetFile"):
+        notes.load(file := write(tmp_path / "text=a" / "0.parquet", id=[2]))
+    with pq.ParquetFile(file) as alone:
+        assert (notes.count(), notes.load(alone), list(notes.scan())) == (1, 1, [Note(1, "b"), Note(2)])
+    assert (notes.load(file.parent), notes.get(2)) == (1, Note(2, "a"))
 
 
 @with_frames
@@ -299,8 +297,7 @@ def test_a_null_partition_is_read_as_its_writer_spells_it(db, tmp_path, writer, 
     own = pq.read_metadata(file).created_by.encode()
     file.write_bytes(file.read_bytes().replace(own, writer.encode().ljust(len(own))))
     for folder in (tmp_path, file.parent):
-        with pytest.warns(ConversionWarning, match=f"a={name} is read as text") if value else nullcontext():
-            table.load(folder)
+        table.load(folder)
         assert table.get(1).a == value
 
 

@@ -56,7 +56,7 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
     rows = FileRows(table.layout, table, Choices(version=table.stored.version), Cells(Spelling(".", has_options=False)))
     writes, notes = RowWrites(call, if_absent, rows), dict[str, str]()
     writes.note = rows.note = lambda topic, _line, sentence: notes.update({topic: sentence})
-    writes.keeps_expiry, writes.may_upgrade, writes.may_downgrade = EXPIRES not in cells, VERSION in cells, False
+    writes.may_upgrade, writes.may_downgrade = VERSION in cells, False
     try:
         entry = rows.entry(1, cells, not is_object)
         for topic, sentence in notes.items():

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
-import msgspec
-
-from flaredb.client.core.errors import CodecError, LimitError, TableWarning, TransactionTooLargeError, UniqueError
+from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.tables.repeated_keys import RepeatedKeys
 from flaredb.client.tables.results import noting_stop
-from flaredb.client.tables.source_records import SourceRecords, items_of, place
-from flaredb.client.tables.stored import Row, shown_key
+from flaredb.client.tables.source_records import SourceError, SourceRecords, SourceRow, items_of, place
+from flaredb.client.tables.stored import shown_key
+from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_writes import TableWrites, Ttl
 from flaredb.model.limits import MIB
-from flaredb.values.errors import warn_caller
 
 BATCH_ROWS = 1_000
 BATCH_BYTES = MIB
@@ -23,16 +23,18 @@ BATCH_BYTES = MIB
 
 
 class Loading[R]:
-    """One call of Table.load. Batches are written in their order, so the last record of a key counts."""
+    """One call of Table.load. Rows take effect in their order, wherever the batches end."""
 
-    def __init__(self, table: TableWrites[R], ttl: Ttl | None, timeout: Timeout) -> None:
+    def __init__(
+        self, table: TableWrites[R], ttl: Ttl | None, last_wins: bool, is_json: Mapping[str, bool], timeout: Timeout
+    ) -> None:
         check_exact_ttl(ttl)
         self._table, self._ttl, self._timeout = table, ttl, timeout
-        self._records = SourceRecords(table._declared)
-        self._batch: list[Row] = []
+        self._records = SourceRecords(table._declared, is_json)
+        self._batch: list[SourceRow] = []
         self._batch_bytes = 0
         self._written = 0
-        self._keys = RepeatedKeys()
+        self._last_wins, self._keys = last_wins, RepeatedKeys()
 
     def run(self, source: Any) -> int:
         """Write all rows of the source, and return their number."""
@@ -48,44 +50,60 @@ class Loading[R]:
                 for item in items:
                     self._add(item)
             self._flush()
-        self._warn_of_keys()
         return self._written
-
-    def _warn_of_keys(self) -> None:
-        keys, load = self._keys, f"the load of table {self._table._declared.layout.name!r}"
-        if keys.example is not None:
-            row, key = keys.example
-            warn_caller(
-                f"in {load}, {keys.count:,} of {self._written:,} rows have replaced an earlier one with the same key, "
-                f"first {place(row)} with {shown_key(key)}: to keep all rows, the key needs a further field",
-                TableWarning,
-            )
-        if keys.failure:
-            warn_caller(f"{load} is complete, but could not look for repeated keys: {keys.failure}", TableWarning)
 
     def _add(self, item: Any) -> None:
         for row in self._records.of(item):
+            if not self._last_wins and self._keys.repeats(row.key):
+                raise CodecError(
+                    f"table {self._table._declared.layout.name!r} cannot load {place(row.number)}: an earlier row of "
+                    f"the source has its key {shown_key(row.key)}. To keep both, the key needs a further field; to let "
+                    "later rows replace earlier ones, pass last_wins=True"
+                )
             self._batch.append(row)
-            self._batch_bytes += len(msgspec.json.encode(row))
+            self._batch_bytes += row.size_bytes()
             if len(self._batch) >= BATCH_ROWS or self._batch_bytes >= BATCH_BYTES:
                 self._flush()
 
     def _flush(self) -> None:
-        self._records.warn_of_json()
         self._write(self._batch)
-        self._keys.add(list(map(self._table._declared.key_of, self._batch)))
         self._batch, self._batch_bytes = [], 0
 
-    def _write(self, rows: list[Row]) -> None:
+    def _write(self, rows: list[SourceRow]) -> None:
         """Halves a batch that is too large or is refused, which leads to the row that is the cause."""
         try:
             if rows:
-                self._table._put_rows(rows, self._ttl, self._timeout, False, self._records.replacing)
+                self._commit(rows)
                 self._written += len(rows)
             return
+        except SourceError:
+            raise
         except (TransactionTooLargeError, CodecError, LimitError, UniqueError, TypeError) as error:
             if len(rows) == 1:
                 error.args = (f"cannot load {place(self._written)}: {error}",)
                 raise
         self._write(rows[: len(rows) // 2])
         self._write(rows[len(rows) // 2 :])
+
+    def _commit(self, rows: list[SourceRow]) -> None:
+        by_key: defaultdict[bytes, list[SourceRow]] = defaultdict(list)
+        for each in rows:
+            by_key[each.key].append(each)
+
+        def put(stored: Rows[R]) -> None:
+            for key, own in by_key.items():
+                change = stored.changes[key]
+                for each in own:
+                    if change.error is not None and each.is_partial:
+                        raise change.error
+                    row = self._records.written(each, change.new if change.error is None else None)
+                    stored.put(key, row, change.ttl if self._ttl is None else self._ttl, is_insert=False)
+
+        def work(stored: Rows[R]) -> None:
+            put(stored)
+
+        new = [each.alone for each in rows if not isinstance(each.alone, SourceError)]
+        if len(new) == len(rows) == len(by_key):
+            self._table._put_rows(new, self._ttl, self._timeout, False, put)
+        else:  # these rows cannot be guessed to be new
+            self._table._write(list(by_key), work, self._timeout, "put")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, overload
 
@@ -91,20 +91,31 @@ class Table[R](TableWrites[R]):
         )
         return TypedWatch(watch, Coding(codec, rows), after)
 
-    def load(self, source: Any, *, ttl: Ttl | None = None, timeout: Timeout = None) -> int:
-        """Write any number of rows as ``put`` does, in batches, and return how many there were.
+    def load(
+        self,
+        source: Any,
+        *,
+        ttl: Ttl | None = None,
+        last_wins: bool = False,
+        is_json: Mapping[str, bool] | None = None,
+        timeout: Timeout = None,
+    ) -> int:
+        """Write any number of rows in batches, and return how many there were.
+
+        A stored row keeps the fields that the source does not name, and without ``ttl`` its expiry.
 
         ``source``: Arrow data, such as a frame of pandas or Polars or a result of DuckDB; the path of a Parquet file,
         or of a folder of them; or an iterable of records, dicts or Arrow data. The asyncio client also takes an
-        asynchronous iterable. If a key occurs twice, its last row counts, and a TableWarning says so.
+        asynchronous iterable. ``last_wins``: a key may occur again, and its rows take effect in their order.
+        ``is_json``: for fields that can hold text and other values, whether the text in their column is JSON.
 
         A load is not atomic, but it is safe to repeat, with a new cursor or generator. In a transaction, use
         ``put_many``. ``timeout``: seconds for each batch. Errors: as put_many; CodecError with the row and the column
-        for a value that does not fit its field, or would change.
+        for a value that does not fit its field, or would change or be lost, and for a key that occurs twice.
         """
         from flaredb.client.tables.sync_loading import Loading
 
-        return Loading(self, ttl, timeout).run(source)
+        return Loading(self, ttl, last_wins, is_json or {}, timeout).run(source)
 
     # ------------------------------------------------------------ changes while others write
 
