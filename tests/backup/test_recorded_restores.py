@@ -144,21 +144,22 @@ def test_tokens_grow_through_restores(shop, db, tmp_path):
 
 
 @pytest.mark.thorough
-def test_an_import_counts_as_a_restore_and_pd_remembers(old, tmp_path):
+def test_tokens_grow_through_an_import_and_without_pd_and_pd_remembers_a_restore(old, tmp_path):
     with Cluster(1) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         shop, words = Shop(cluster, db), (str(tmp_path / "rows.jsonl"), "--pd", cluster.url)
-        assert tokens(db) == [1, 1]
+        first = tokens(db)
         assert run("kv", "export", *words).code == 0
         shop.backup("abandon")
-        assert tokens(db) == [2, 2]
+        second = tokens(db)
         assert run("kv", "import", *words).code == 0
-        assert min(last := tokens(db)) > 2
+        assert min(last := tokens(db)) > max(second) > max(first)
         kill_restore(shop, old / "all", "--replace")
         with cluster.connect(timeout=HANG_S) as raw:
             before = tokens(raw)
+            raw.delete(b"lock/old/token")
             cluster.kill_pd()
             with Lock(raw, b"lock/old", ttl=HANG_S) as token:
-                assert token == before[0] + 1, "raw data needs no PD"
+                assert token > before[0], "raw data needs no PD"
         cluster.restart_pd()
         assert min(tokens(db)) > max(last)
         assert wait_until(lambda: "a restore is unfinished" in status(shop), HANG_S)

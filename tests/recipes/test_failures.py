@@ -54,7 +54,7 @@ def test_a_permanent_failure_is_raised(wait, kind):
 
 def test_a_lock_waits_through_an_outage():
     with Failing(ConnectionError("down"), UndeterminedError("lost")) as db, Lock(db, b"l") as token:
-        assert (token, db.errors) == (1, [])
+        assert (token > 0, db.errors) == (True, [])
 
 
 def test_a_lock_with_a_timeout_waits_for_a_cluster_that_starts():
@@ -62,7 +62,7 @@ def test_a_lock_with_a_timeout_waits_for_a_cluster_that_starts():
     error.never_connected = True
     with Failing(error) as db:
         lock = Lock(db, b"l")
-        assert lock.acquire(HANG_S) == 1
+        assert lock.acquire(HANG_S)
         lock.release()
 
 

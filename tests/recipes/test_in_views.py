@@ -23,7 +23,7 @@ def test_all_recipes_keep_their_keys_below_the_prefix(rig):
     for name in ("a/", "b/"):
         view, stop = rig.db.view("app/", "json").view(name), threading.Event()
         with Lock(view, "lock") as token, Semaphore(view, b"places", 1):
-            assert token == 1
+            assert rig.db[f"app/{name}lock/token".encode()] == b"%d" % token
             assert Lock(rig.db, f"app/{name}lock".encode()).acquire(timeout=0) is None
             assert Counter(view, "count").add() == 1
             assert RateLimiter(view, "rates/", 1, 60).allow("ada")

@@ -24,13 +24,26 @@ from tests.recipes.conftest import Rig
 def test_a_lock_has_one_holder_and_growing_tokens(rig: Rig) -> None:
     first, second = Lock(rig.db, b"l", name="a"), Lock(rig.db, b"l", name="b")
     with first as token:
-        assert (token, first.token, first.is_held, second.holder()) == (1, 1, True, "a")
+        assert (first.token, first.is_held, second.holder()) == (token, True, "a")
         assert second.acquire(timeout=0) is None
         with pytest.raises(RuntimeError):
             first.acquire()
     assert (first.is_held, second.holder()) == (False, None)
-    assert second.acquire(timeout=0) == 2
+    assert second.acquire(timeout=0) > token
     second.release()
+
+
+def test_tokens_grow_if_their_counter_is_set_back_deleted_or_ahead(rig: Rig) -> None:
+    lock, tokens = Lock(rig.db, b"l"), []
+    for counter in (b"1", b"1", None, b"%d" % 2**62):
+        rig.now_s += 0.001
+        rig.db.compare_and_swap(b"l/token", rig.db.get(b"l/token"), counter)
+        for _ in range(2):
+            with lock as token:
+                tokens.append(token)
+    assert tokens == sorted(set(tokens))
+    assert tokens[-3] < 2**53, "a double holds it"
+    assert tokens[-1] == 2**62 + 2
 
 
 def test_threads_share_a_lock(rig: Rig) -> None:
@@ -51,23 +64,23 @@ def test_threads_share_a_lock(rig: Rig) -> None:
     with ThreadPoolExecutor(4) as pool:
         for done in [pool.submit(work) for _ in range(4)]:
             done.result(HANG_S)
-        assert (most, lock.token, lock.holder()) == ([1] * 20, 20, None)
-        with lock:
+        assert (most, lock.holder()) == ([1] * 20, None)
+        with lock as token:
             assert pool.submit(lock.acquire, 0.01).result(HANG_S) is None
             assert lock.is_held
             pool.submit(lock.release).result(HANG_S)
             assert lock.holder() is None
-            assert lock.acquire(0) == 22
+            assert lock.acquire(0) > token
     assert not [thread for thread in threading.enumerate() if thread.name == "flaredb-lease"]
 
 
 @pytest.mark.thorough
 def test_a_lock_that_was_lost_or_failed_can_be_taken_again(rig: Rig) -> None:
     lock = Lock(rig.db, b"l", ttl=1)
-    assert lock.acquire() == 1
+    first = lock.acquire()
     rig.now_s += 1
     assert lock.lost.wait(HANG_S)
-    assert lock.acquire(timeout=HANG_S) == 2
+    assert lock.acquire(timeout=HANG_S) > first
     lock.release()
 
     rig.db.put(b"l/token", b"no integer")
@@ -75,7 +88,7 @@ def test_a_lock_that_was_lost_or_failed_can_be_taken_again(rig: Rig) -> None:
         lock.acquire()
     rig.db.put(b"l/token", b"2")
     assert lock.holder() is None
-    assert lock.acquire(timeout=0) == 3
+    assert lock.acquire(timeout=0) > first
     lock.release()
 
 
@@ -85,7 +98,7 @@ def test_the_loss_of_a_lock_is_told(rig: Rig) -> None:
     with contextlib.ExitStack() as work:
         token = work.enter_context(late)
         rig.now_s += 1
-        assert next_one.acquire() == token + 1
+        assert next_one.acquire() > token
         assert late.lost.wait(HANG_S)
         assert not late.is_held
         with pytest.raises(LeaseLostError, match="others may have had it"):
@@ -146,7 +159,7 @@ def test_an_election_replaces_its_leader(rig: Rig) -> None:
         thread.start()
     for thread in threads:
         thread.join(HANG_S)
-    assert [token for _, token, _ in terms[:4]] == [1, 2, 3, 4]
+    assert terms[0][1] < terms[1][1] < terms[2][1] < terms[3][1]
     assert all(name == leader for name, _, leader in terms)
 
 

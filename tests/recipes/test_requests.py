@@ -231,11 +231,13 @@ def test_a_free_lock_or_slot_takes_one_commit_and_its_release_one(db, make):
 def test_a_lock_notices_what_another_client_does_before_its_commit(db, step):
     def interfere(_write):
         with open_other(db) as other:
-            assert Lease(other, b"l", 3_000).take() if step == "takes the lease" else other.increment(b"l/token")
+            assert (
+                Lease(other, b"l", 3_000).take() if step == "takes the lease" else other.add(b"l/token", 2**62) is None
+            )
 
     lock = Lock(db, b"l", ttl=3_000)
     at_next_write(db, interfere)
-    assert lock.acquire(0) == (None if step == "takes the lease" else 2)
+    assert lock.acquire(0) == (None if step == "takes the lease" else 2**62 + 1)
     lock.release()
     assert bool(db.get(b"l")) == (step == "takes the lease")
 

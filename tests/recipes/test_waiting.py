@@ -182,13 +182,13 @@ async def test_the_other_recipes(db):
         return number, number
 
     async def lead(term):
-        seen.append((term.token, await election.leader()))
+        seen.append((term.token > 0, await election.leader()))
         stop.set()
 
     assert await twice(7) == await twice(7) == (7, 7)
     election = Election(db, b"e", "me")
     await election.run(lead, stop)
-    assert seen == [7, (1, "me")]
+    assert seen == [7, (True, "me")]
     with pytest.raises(TypeError, match="not a synchronous one"):
         Lock(MemoryDatabase(), b"l")
 

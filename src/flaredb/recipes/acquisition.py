@@ -58,7 +58,7 @@ class Acquisition:
         yield from txn.put(self.key, owners[self.key], Expiry(physical_ms(start_ts) + self._ttl_ms, False))
         if counter is None:
             return 0
-        token = max(int(decimal_sum(counter, found.get(counter), 1)), least_token_at(txn.core, start_ts))
+        token = max(int(decimal_sum(counter, found.get(counter), 1)), least_token_at(start_ts))
         yield from txn.put(counter, b"%d" % token)
         return token
 

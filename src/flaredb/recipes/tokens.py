@@ -1,27 +1,27 @@
-"""Keeps fencing tokens growing where a restore may have set their counters back (ADR 91)."""
+"""Fencing tokens follow the clock, so they go on growing if their counter is set back or deleted (ADR 91)."""
 
 from __future__ import annotations
 
+import time
+
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import AskTimestamp, Plan
-from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.txn.cores import txn_core
-from flaredb.model.timestamps import MICROSECOND_BITS
+from flaredb.model.timestamps import MICROSECOND_BITS, first_timestamp
 
 RAW_WAIT_MS = 2_000
-"""Raw data is served without PD, so its locks go by their counter alone if PD does not respond in this time."""
+"""Raw data is served without PD, so its locks go by this machine's clock if PD does not respond in this time."""
 
 
-def least_token_at(core: TxnCore, ts: int) -> int:
-    """0 in a cluster that was never restored into. Otherwise about the time of a new timestamp, in microseconds.
+def least_token_at(ts: int) -> int:
+    """About the time of a new timestamp, in microseconds.
 
     Taking a lock lasts longer than a microsecond, so no counter has ever been ahead of that.
     """
-    return ts >> MICROSECOND_BITS if core.local.pd_news.is_restored else 0
+    return ts >> MICROSECOND_BITS
 
 
 def least_raw_token(client: Core) -> Plan[int]:
     """The same for a lock on raw data."""
-    core = txn_core(client)
-    ts = yield AskTimestamp(core.now_ms() + RAW_WAIT_MS)
-    return least_token_at(core, ts) if type(ts) is int else 0
+    ts = yield AskTimestamp(txn_core(client).now_ms() + RAW_WAIT_MS)
+    return least_token_at(ts if type(ts) is int else first_timestamp(time.time_ns() // 1_000))

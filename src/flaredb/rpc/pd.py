@@ -136,7 +136,6 @@ class PdClient:
         """Returns the calling store's process, which is sent with each call."""
 
         self.forked_ts = 0
-        self.is_restored = False
         self.offset = NO_OFFSET
         """How far timestamps are ahead of the cluster time, as PD said with the last one."""
 
@@ -356,8 +355,8 @@ class PdClient:
         return self.read_timestamp(response.timestamp), response.gc_safe_point, response.signing_key, response.spare
 
     def read_timestamp(self, message: pdpb.Timestamp) -> int:
-        """The timestamp in a response of PD. Takes note of its ``offset``, ``is_restored`` and ``forked_ts``."""
-        self.is_restored, self.forked_ts = message.is_restored, message.forked_ts
+        """The timestamp in a response of PD. Takes note of its ``offset`` and ``forked_ts``."""
+        self.forked_ts = message.forked_ts
         self.offset = Offset(message.offset_ms, message.offset_since_ms) if message.offset_ms else NO_OFFSET
         return int((message.physical << LOGICAL_BITS) + message.logical)
 

@@ -196,9 +196,7 @@ def _timestamps(response):
     ts = client.read_timestamp(response.timestamp)
     physical_ms, logical = divmod(ts, 1 << LOGICAL_BITS)
     spare = int.from_bytes(response.signed_ts[:8]) - ts
-    return m.Timestamps(
-        physical_ms, logical, response.count, client.offset, client.is_restored, spare, client.forked_ts
-    )
+    return m.Timestamps(physical_ms, logical, response.count, client.offset, spare, client.forked_ts)
 
 
 def _store_view(response):

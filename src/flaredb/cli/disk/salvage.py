@@ -82,9 +82,7 @@ def _fill(path: Path, found: Salvaged) -> None:
     new = Directory(str(path))
     try:
         wait(new.starting())
-        session = Session(new.url)
-        run_with_pd(session, partial(_write, found), tidies_up=True)
-        session.pd.post("/backups/restores", {"restore": None})  # fencing tokens must not go back (ADR 91)
+        run_with_pd(Session(new.url), partial(_write, found), tidies_up=True)
     finally:
         wait(new.closing())
 

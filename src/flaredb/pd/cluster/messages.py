@@ -358,9 +358,10 @@ class SetVersionGaps:
 
 @dataclass(frozen=True, slots=True)
 class NoteRestore:
-    """A restore begins or is over. Without one: rows were copied back. Answer: the list of Restore that it covers."""
+    """A restore begins or is over. Answer: the list of Restore that it covers."""
 
     restore: Restore | None
+    """None changes nothing. The `kv import` of 0.11 sends it."""
     is_over: bool = False
 
 
@@ -523,7 +524,6 @@ class Timestamps:
     logical: int
     count: int
     offset: Offset = NO_OFFSET
-    is_restored: bool = False
     spare: int = 0
     """So many timestamps after the last one are given to nobody."""
 

@@ -1,4 +1,4 @@
-"""Remembers the restores that have begun and not ended, and whether there has ever been one (ADR 91)."""
+"""Remembers the restores that have begun and not ended (ADR 91)."""
 
 from __future__ import annotations
 
@@ -12,14 +12,12 @@ ENDED_MAX = 256
 
 
 class Restores:
-    """The record exists from the first restore on."""
+    """The unfinished restores, and when ranges were half restored."""
 
     def __init__(self, state: PdState) -> None:
         """Errors: StateCorrupted."""
         self._state = state
-        saved = state.read(RESTORES_KEY, list[Restore])
-        self.is_restored = saved is not None
-        self.unfinished = saved or []
+        self.unfinished = state.read(RESTORES_KEY, list[Restore]) or []
         halves = state.read(HALF_RESTORED_KEY, list[HalfRestored]) or []
         # A leader of 0.11 may have noted beginnings and ends meanwhile.
         self.halves = [each for each in halves if each.until < UNFINISHED or self._is_unfinished(each)]
@@ -39,7 +37,7 @@ class Restores:
                 raise PdError(PdErrorKind.INVALID_VALUE, f"{len(kept)} restores are unfinished: see flaredb status")
             kept.append(new)
         if covered or not request.is_over:
-            self.unfinished, self.is_restored = kept, True
+            self.unfinished = kept
             self._state.put(RESTORES_KEY, kept)
             self._end_halves(next_ts)
             self._begin_halves(max(0, next_ts - 1))

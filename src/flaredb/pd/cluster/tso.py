@@ -139,9 +139,7 @@ class TimestampOracle:
         self._move_to(max(physical_ms, self._time_ms))
         self.advance(self._now_ms, self._wall_ms, is_confirmed=True)
 
-    def take(
-        self, count: int, floor_ms: int = 0, asked_us: int = 0, is_restored: bool = False, forked_ts: int = 0
-    ) -> Timestamps:
+    def take(self, count: int, floor_ms: int = 0, asked_us: int = 0, forked_ts: int = 0) -> Timestamps:
         """Issue ``count`` timestamps of one millisecond, not below ``floor_ms``. Pre: ``wait_ms`` is 0.
 
         Errors: PdError INVALID_VALUE for a count that does not fit a millisecond.
@@ -160,7 +158,7 @@ class TimestampOracle:
         self._next_logical += count
         last, spare = self._next_logical - 1, min(SPARE_TIMESTAMPS, TIMESTAMPS_PER_MS - self._next_logical)
         self._next_logical += spare
-        return Timestamps(physical_ms, last, count, self.offset, is_restored, spare, forked_ts)
+        return Timestamps(physical_ms, last, count, self.offset, spare, forked_ts)
 
     def _move_to(self, physical_ms: int) -> None:
         self._seen = self._issued = physical_ms, self._now_ms

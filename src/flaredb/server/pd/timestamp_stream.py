@@ -143,8 +143,7 @@ class TimestampStream:
 def put_timestamp(into: pdpb_pb2.Timestamp, stamp: Timestamps) -> None:
     """Fill in the last of these timestamps."""
     into.physical, into.logical = stamp.physical_ms, stamp.logical
-    if stamp.is_restored:
-        into.is_restored = True
+    into.is_restored = True  # a gate: without it, the fencing tokens of 0.11's clients do not follow the clock
     if stamp.forked_ts:
         into.forked_ts = stamp.forked_ts
     if stamp.offset.ms:
