@@ -136,3 +136,23 @@ def test_an_older_row_is_upgraded_first(db, users):
     newer = db.table("users", kind, key="id", version=2, upgrades=upgrades)
     newer.load([{"id": 1, "email": "new@example.com"}])
     assert (newer.get(1), newer.ttl(1) <= 900) == (kind(1, "new@example.com", 50_000, ADA.token), True)
+
+
+def test_a_row_that_cannot_be_upgraded_is_only_replaced_as_a_whole(db):
+    kind = make_dataclass("It", [("id", int), ("a", int, 0), ("b", int, 0)])
+    (older := db.table("it", kind, key="id")).put(kind(1, 0, 5))
+    newer = db.table("it", kind, key="id", version=2, upgrades={2: {"a": lambda row: 10 // row["a"]}})
+    with pytest.raises(CodecError, match="row 0"):
+        newer.load([{"id": 1, "b": 6}])
+    assert older.get(1) == kind(1, 0, 5)
+    assert (newer.load([kind(1, 2, 3)]), newer.get(1)) == (1, kind(1, 2, 3))
+
+
+def test_a_forgotten_rename_is_found_in_the_rows_that_a_load_changes(db):
+    older = db.table("it", kind := make_dataclass("It", [("id", int), ("a", int, 0), ("old", str, "")]), key="id")
+    older.put(kind(1, 1, "value"))
+    renamed = make_dataclass("It", [("id", int), ("a", int, 0), ("new", str, "")])
+    newer = db.table("it", renamed, key="id", version=2, upgrades={2: {"a": lambda row: row["a"] * 100}})
+    with pytest.raises(flaredb.errors.FlareDBError, match="old"):
+        newer.load([{"id": 1, "a": 2}])
+    assert older.get(1) == kind(1, 1, "value")

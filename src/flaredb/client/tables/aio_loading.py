@@ -10,6 +10,7 @@ from typing import Any
 from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
 from flaredb.client.tables.aio_rows import Rows
+from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.aio_writes import TableWrites, Ttl
 from flaredb.client.tables.repeated_keys import RepeatedKeys
 from flaredb.client.tables.results import noting_stop
@@ -94,16 +95,17 @@ class Loading[R]:
             for key, own in by_key.items():
                 change = stored.changes[key]
                 for each in own:
-                    if change.error is not None and each.is_partial:
-                        raise change.error
+                    if each.is_partial and (error := change.error or change.misread):
+                        raise error
                     row = self._records.written(each, change.new if change.error is None else None)
                     stored.put(key, row, change.ttl if self._ttl is None else self._ttl, is_insert=False)
 
         async def work(stored: Rows[R]) -> None:
             put(stored)
 
+        purpose: Purpose = "write" if any(each.is_partial for each in rows) else "put"
         new = [each.alone for each in rows if not isinstance(each.alone, SourceError)]
         if len(new) == len(rows) == len(by_key):
-            await self._table._put_rows(new, self._ttl, self._timeout, False, put)
+            await self._table._put_rows(new, self._ttl, self._timeout, False, put, purpose)
         else:  # these rows cannot be guessed to be new
-            await self._table._write(list(by_key), work, self._timeout, "put")
+            await self._table._write(list(by_key), work, self._timeout, purpose)

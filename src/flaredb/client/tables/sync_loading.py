@@ -14,6 +14,7 @@ from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.source_records import SourceError, SourceRecords, SourceRow, items_of, place
 from flaredb.client.tables.stored import shown_key
 from flaredb.client.tables.sync_rows import Rows
+from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.tables.sync_writes import TableWrites, Ttl
 from flaredb.model.limits import MIB
 
@@ -94,16 +95,17 @@ class Loading[R]:
             for key, own in by_key.items():
                 change = stored.changes[key]
                 for each in own:
-                    if change.error is not None and each.is_partial:
-                        raise change.error
+                    if each.is_partial and (error := change.error or change.misread):
+                        raise error
                     row = self._records.written(each, change.new if change.error is None else None)
                     stored.put(key, row, change.ttl if self._ttl is None else self._ttl, is_insert=False)
 
         def work(stored: Rows[R]) -> None:
             put(stored)
 
+        purpose: Purpose = "write" if any(each.is_partial for each in rows) else "put"
         new = [each.alone for each in rows if not isinstance(each.alone, SourceError)]
         if len(new) == len(rows) == len(by_key):
-            self._table._put_rows(new, self._ttl, self._timeout, False, put)
+            self._table._put_rows(new, self._ttl, self._timeout, False, put, purpose)
         else:  # these rows cannot be guessed to be new
-            self._table._write(list(by_key), work, self._timeout, "put")
+            self._table._write(list(by_key), work, self._timeout, purpose)
