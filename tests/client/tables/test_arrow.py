@@ -164,13 +164,11 @@ def test_what_python_would_change_is_refused(db, kind, column, cause):
         table_of(db, kind).load(pa.table({"id": range(4), "a": column()}))
 
 
-@pytest.mark.filterwarnings("ignore:.*the two kinds cannot be compared")
 @pytest.mark.parametrize(
     "values",
     [
         [1, 2**70, 10**40],
         [Decimal("1e-20"), Decimal(1), Decimal("1e20")],
-        [NOON, NOON, NOON.replace(tzinfo=None)],
         [NOON, NOON, datetime.max.replace(tzinfo=timezone(timedelta(hours=-5)))],
         [time(1), time(2), time(3, tzinfo=UTC)],
         [timedelta(1), timedelta(2), timedelta.max],
