@@ -29,7 +29,7 @@ from flaredb.tuples import pack as pack_tuple
 from tests.cli.rig import run as run_here
 from tests.integration.busy_stores import busy_cluster, read_until_spread
 from tests.patience import HANG_S
-from tests.releases import claims, database, machines, modelled, sampled, versioned
+from tests.releases import claims, database, lenient, machines, modelled, sampled, versioned
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -296,6 +296,13 @@ def record_claims(directory):
         claims.write(db)
     assert claims.count_receipts(directory / "store")
     pack(directory, "-claims")
+
+
+def record_lenient_tables(directory):
+    """Only for 0.11, the last release that writes such rows."""
+    with flaredb.open(directory, timeout=HANG_S) as db:
+        lenient.write(db)
+    pack(directory, "-lenient")
 
 
 if __name__ == "__main__":
