@@ -124,7 +124,7 @@ class Table[R](TableWrites[R]):
 
         It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is
         called after each ``batch`` of rows. Errors: UniqueError, CodecError or KeyTooLargeError if rows do not fit an
-        index, which is then dropped again; TableError if an index of that name has other fields.
+        index, which is then dropped again; TableError if an index of that name has other fields, or as a write does.
 
         Before it raises the table's version, it does what ``check_upgrade`` does, and raises the error of the first
         row that fails. Rows that only need to be saved, as after an upgrade with ``uuid4()``, it saves instead.
