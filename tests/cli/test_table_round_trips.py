@@ -11,6 +11,7 @@ import pytest
 
 import flaredb
 from tests.cli.test_table import db, done, load  # noqa: F401
+from tests.client.tables.earlier import any_types_and_zones
 from tests.client.tables.test_contract import AWARE, LAYOUT, NAIVE, program
 
 
@@ -19,7 +20,6 @@ def rows_of(db):
 
 
 @pytest.mark.thorough
-@pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize("form", ["csv", "jsonl", "parquet"])
 @pytest.mark.parametrize(
     "writes",
@@ -33,6 +33,7 @@ def rows_of(db):
         [(("net_weight", int, 0), 1), (("netWeight", int, 0), 2)],
     ],
 )
+@any_types_and_zones()
 def test_an_export_restores_the_rows_of_all_classes(db, tmp_path, writes, form):
     for number, (field, value) in enumerate(writes):
         table, kind = program(db, [field])

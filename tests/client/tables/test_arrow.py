@@ -14,6 +14,7 @@ import flaredb
 from flaredb import tuples
 from flaredb.errors import CodecError
 from flaredb.testing import AsyncMemoryDatabase
+from tests.client.tables.earlier import any_types_and_zones
 from tests.client.tables.issues import declare, issue
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck, np, pa, pd, pl
@@ -182,6 +183,13 @@ def test_a_column_that_no_type_holds_is_text_and_loads_back(db, values):
     table.drop()
     table.load(data)
     assert [it.a for it in table.scan()] == values
+
+
+def test_a_column_with_both_kinds_of_datetimes_is_text(db):
+    table = table_of(db, datetime)
+    with any_types_and_zones():
+        table.load([{"id": 1, "a": NOON}, {"id": 2, "a": NOON.replace(tzinfo=None)}])
+    assert table.to_arrow()["a"].type == pa.string()
 
 
 def test_types_of_pydantic_have_the_values_that_a_program_reads(db):

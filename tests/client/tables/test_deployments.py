@@ -104,8 +104,7 @@ class Deployments(RuleBasedStateMachine):
         assert (problems, len(problems)) == (table.check().problems, number in self.model)
         starts = [partial(table.delete, 99), table.build_indexes, partial(table.rewrite, "save")]
         if problems:
-            # One unfit row stops only jobs, not writes. Jobs would save values that change.
-            for call in () if fault == "changing" else starts[1:]:
+            for call in starts[:1] if fault == "changing" else starts:  # jobs would save values that change
                 with pytest.raises(CodecError, match="The table is unchanged"):
                     call()
             assert list(self.db.scan()) == stored

@@ -104,9 +104,12 @@ class Library(RuleBasedStateMachine):
                 result = old.update(first, lambda found: replace(found, number=rest[0], slug=rest[1])) is not None
             else:
                 result = getattr(books, call)(first, *rest)
+        except IndexNotReadyError:
+            assert "slug" not in self.ready
+            return
         except KeyExistsError as error:
-            if isinstance(error, UniqueError) and "slug" in self.building:
-                return  # an incomplete index refuses only some duplicates
+            if isinstance(error, UniqueError) and "slug" not in self.ready:
+                return  # only some duplicates are refused without a complete index
             result = "refused"
         try:
             expected = self._write_sql(call, first, *rest)
@@ -221,7 +224,6 @@ class Library(RuleBasedStateMachine):
 
 
 @pytest.mark.thorough
-@pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize(
     "examples", [12, pytest.param(100, marks=pytest.mark.nightly), pytest.param(1000, marks=pytest.mark.soak)]
 )
