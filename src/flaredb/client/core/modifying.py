@@ -6,11 +6,12 @@ from functools import partial
 
 from flaredb.client.core.deadlines import conflicts
 from flaredb.client.core.errors import ClientError, RequestRefusedError
+from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.tikv import has_expiry, note_refusal, require_conditional_delete
 from flaredb.lazy_dataclasses import dataclass
-from flaredb.model.commands import MODIFY, SWAP_EXPIRING, CasResult, Get, GetTtl, Operation, Write
+from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, SWAP_EXPIRING, CasResult, Get, GetTtl, Operation, Write
 from flaredb.model.modify import KEEPING_EXPIRY, Action, Modified, modify
 from flaredb.model.region import Region
 
@@ -49,6 +50,20 @@ def run_change(core: Core, change: Change, deadline_ms: int, idempotent: bool) -
             raise refused(result.error, change.key, 0)
         return result.answer
     return (yield from _by_swaps(core, change, deadline_ms, idempotent))
+
+
+def swap_keeping_expiry(core: Core, key: bytes, old: bytes, new: bytes, deadline_ms: int) -> Plan[SwapResult]:
+    """Write ``new`` if the value is ``old``, and let it expire when that would have. Errors: ClientError."""
+    while (kept := (yield from _kept_expiry(core, key, old, deadline_ms))) is None:
+        if (value := (yield from core.call_with_retry(key, lambda _region: Get(0, key), deadline_ms))) != old:
+            return SwapResult(False, value)
+    ttl_ms, expires_ms = kept
+    operation: Operation = (SWAP_EXPIRING, 0, key, old, new, ttl_ms) if ttl_ms else (COMPARE_AND_SWAP, 0, key, old, new)
+    swap = Write([operation], len(key) + len(old) + len(new))
+    outcome: CasResult = yield from core.call_with_retry(key, partial(_given, swap), deadline_ms)
+    if outcome.succeeded:
+        _remember(core, key, new, expires_ms)
+    return SwapResult(outcome.succeeded, outcome.previous)
 
 
 def as_number(change: Plan[bytes | None]) -> Plan[int]:

@@ -26,7 +26,7 @@ from flaredb.client.core.limits import (
     check_timeout,
     check_ttl,
 )
-from flaredb.client.core.modifying import Change, as_number, run_change
+from flaredb.client.core.modifying import Change, as_number, run_change, swap_keeping_expiry
 from flaredb.client.core.read_window import BYTES_MAX
 from flaredb.client.core.results import RangeChecksum, Row, SwapResult
 from flaredb.client.core.retry import Core
@@ -101,12 +101,22 @@ class Operations:
         )
 
     def compare_and_swap(
-        self, key: Any, old: Any, new: Any, ttl: float | Duration | None, cf: str | None, timeout: Timeout
+        self,
+        key: Any,
+        old: Any,
+        new: Any,
+        ttl: float | Duration | None,
+        cf: str | None,
+        timeout: Timeout,
+        *,
+        keeps_expiry: bool = False,
     ) -> Plan[SwapResult]:
-        """Write ``new`` if the value is ``old``."""
+        """Write ``new`` if the value is ``old``. ``keeps_expiry``: ignore ``ttl``; both values must be given then."""
         key, expected = check_pair(key, b"" if old is None else old, self._options)
         _, wanted = check_pair(key, b"" if new is None else new, self._options)
         ttl_ms = check_ttl(ttl)
+        if keeps_expiry and not self._cf(cf):  # other column families have no expiry
+            return swap_keeping_expiry(self._core, key, expected, wanted, self._deadline(timeout))
         operation = (
             SWAP_EXPIRING if ttl_ms else COMPARE_AND_SWAP,
             self._cf(cf),

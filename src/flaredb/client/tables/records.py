@@ -18,9 +18,10 @@ from msgspec import NODEFAULT, UNSET, inspect
 from flaredb import codecs
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import TYPES, Column, Field, Row
+from flaredb.client.unknown_fields import differ, has_more, keeping_unknown
 from flaredb.numpy_scalars import python_scalar
 from flaredb.tuples import pack
-from flaredb.values.comparing import conversions, differences, warn_of
+from flaredb.values.comparing import conversions, warn_of
 from flaredb.values.declared import declared_type
 from flaredb.values.formats import encode_json, real_time, time_base, to_builtin
 from flaredb.values.models import is_model, model_of
@@ -202,32 +203,16 @@ class RecordType[R]:
         return stored
 
     def keeping_unknown(self, old: Row, new: Row) -> Row:
-        """``new`` with the fields of ``old`` that this class does not know. Errors: CodecError if that is ambiguous.
-
-        A validator may read a field that the class lacks, such as an earlier name. That one is not kept.
-        """
-        merged: Row = self._merged(old, self.seen(old), new, "")
-        if merged == new or not self.differ(new, merged):
-            return merged
-        kept = {name: value for name, value in merged.items() if not self.differ(new, new | {name: value})}
-        if names := [name for name in new if name not in kept]:
-            raise CodecError(f"stored fields in {', '.join(names)} would undo this write: remove them by a rewrite")
-        return kept
+        """``new`` with the fields of ``old`` that this class does not know. Errors: CodecError if that is ambiguous."""
+        merged: Row = keeping_unknown(old, self.seen(old), new, self._read_row, self.kind.__name__)
+        return merged
 
     def differ(self, row: Row, longer: Row) -> bool:
         """True if more fields make another record of a row. Errors: CodecError if they make it invalid."""
-        try:
-            record, again = (self.decode(msgspec.json.encode(row)) for _ in range(2))
-        except Exception:
-            return False
-        try:
-            other = self.decode(msgspec.json.encode(longer))
-        except Exception as error:
-            raise CodecError(
-                f"the row must keep fields that {self.kind.__name__} refuses, so nothing was written: {error}"
-            ) from error
-        unstable = {each.path for each in differences(record, again)}  # such as a default from a factory
-        return any(each.path not in unstable for each in differences(record, other))
+        return differ(row, longer, self._read_row, self.kind.__name__)
+
+    def _read_row(self, row: Row) -> Any:
+        return self.decode(msgspec.json.encode(row))
 
     def seen(self, old: Row) -> Row:
         """What is left of a row after this class has read and written it."""
@@ -235,21 +220,6 @@ class RecordType[R]:
             return self._row(self.decode(msgspec.json.encode(old)))
         except Exception:  # a row that does not decode can still be replaced
             return {field.stored_name: None for field in self._fields.values()}
-
-    def _merged(self, old: Any, seen: Any, new: Any, path: str) -> Any:
-        if not has_more(old, seen) or type(new) is not type(old):
-            return new
-        if isinstance(old, list):
-            if new[: len(seen)] != seen:
-                raise CodecError(
-                    f"the items of {path[1:]} have fields that {self.kind.__name__} does not know, and this change "
-                    "could lose them: nothing was written; use the newer class"
-                )
-            return old + new[len(seen) :]
-        known = {
-            name: self._merged(old.get(name), seen.get(name), value, f"{path}.{name}") for name, value in new.items()
-        }
-        return known | {name: value for name, value in old.items() if name not in seen and name not in new}
 
     def column(self, name: str, each: bool) -> Column:
         """A field as a part of keys. Errors: ValueError for an unknown field, TypeError for one that has no order."""
@@ -442,15 +412,3 @@ def _choices(info: inspect.Type) -> list[Any]:
     if isinstance(info, inspect.EnumType):
         return [] if issubclass(info.cls, Flag) else [member.value for member in info.cls]
     return [value for value in info.values if value is not None] if isinstance(info, inspect.LiteralType) else []
-
-
-def has_more(old: Any, seen: Any) -> bool:
-    """True if ``old`` has a field, at any depth, that ``seen`` lacks."""
-    if isinstance(old, dict) and isinstance(seen, dict):
-        return any(name not in seen or has_more(value, seen[name]) for name, value in old.items())
-    return (
-        isinstance(old, list)
-        and isinstance(seen, list)
-        and len(old) == len(seen)
-        and any(map(has_more, old, seen, strict=False))
-    )

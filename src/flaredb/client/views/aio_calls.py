@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from contextvars import copy_context
 from datetime import timedelta
 from functools import partial
 from itertools import count, starmap, tee
-from operator import methodcaller
 from typing import Any, Literal, Unpack, overload
 
 from flaredb.client.calls.aio_paging import read_page
@@ -31,7 +29,7 @@ from flaredb.client.core.limits import (
     check_number,
     in_seconds,
 )
-from flaredb.client.core.results import REQUIRED, or_default
+from flaredb.client.core.results import REQUIRED, SwapResult, or_default
 from flaredb.client.pages import Page
 from flaredb.client.runtime.clock import now_ms, now_s
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
@@ -401,6 +399,10 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> V | None:
         """Write ``change(value)`` in place of the value, and return it. None stands for no value.
 
+        The value keeps its expiry unless ``ttl`` is given. In JSON and MessagePack, it also keeps the stored fields
+        that the codec's class does not know. A change of a list whose items have such fields raises CodecError, unless
+        it only appends.
+
         ``change`` is called again whenever another client has written the key meanwhile, so it must have no side
         effects. Errors: TypeError if it modifies the value in place and returns None, which is usually a missing
         ``return``. That is allowed if it has emptied the value.
@@ -411,13 +413,18 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
             before = await self._read_to_change(name, {"timeout": timeout})
             while not attempts.needs_transaction:
                 old = coding.value(name, before)
+                as_read = coding.as_read(old)
                 value = attempts.call(change, old)
                 if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
                     raise TypeError(
                         "the function has changed the value, but returned None, which removes it: return the value"
                     )
-                data = coding.data(name, value)
-                swapped = await self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=attempts.timeout)
+                is_same_kind = type(value) is type(old)
+                data = None if value is None else coding.changed(name, before, as_read if is_same_kind else None, value)
+                if ttl is None and before is not None and data is not None:
+                    swapped = await self._swap_keeping_expiry(name, before, data, None, {"timeout": attempts.timeout})
+                else:
+                    swapped = await self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=attempts.timeout)
                 if swapped:
                     return value
                 attempts.note_lost()
@@ -531,14 +538,14 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         async with self._as_one_call():
             while not attempts.needs_transaction:
                 before = await self._read_to_change(name, options)
-                value = operand
+                value, as_read = operand, None
                 if before is not None:
                     old = self._coding.value(name, before)
                     if type(old) is not type(operand):
                         kinds = f"{type(old).__name__}, not {type(operand).__name__}"
                         raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
-                    value = combine(old, operand)
-                data = self._coding.encoded(name, value)
+                    value, as_read = combine(old, operand), self._coding.as_read(old)
+                data = self._coding.changed(name, before, as_read, value)
                 if await self._swap_keeping_expiry(name, before, data, ttl, dict(options, timeout=attempts.timeout)):
                     return data
                 attempts.note_lost()
@@ -549,16 +556,12 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
     async def _swap_keeping_expiry(
         self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
-    ) -> bool:
+    ) -> SwapResult:
         """Compare and swap, where ``ttl`` applies only if there was no value."""
         calls, cf, timeout = self._calls, options.get("cf"), options["timeout"]
-        if before is not None and hasattr(calls, "_repeated"):  # a database, whose single swap would not keep it
-            swap = methodcaller("compare_and_swap", name, before, data, ttl, keeps_expiry=True)
-            return bool(await calls._repeated(swap, timeout, cf))
-        if before is not None:
-            ttl = await calls.ttl(name, timeout=timeout) if cf in (None, "default") else None
-            ttl = None if ttl == math.inf else ttl
-        return bool(await calls.compare_and_swap(name, before, data, ttl=ttl, **options))
+        swap = calls._operations.compare_and_swap(name, before, data, ttl, cf, timeout, keeps_expiry=before is not None)
+        result: SwapResult = await calls._change(swap, timeout)
+        return result
 
     def _as_one_call(self) -> Any:
         """A block of several calls, between which a transaction takes no others."""

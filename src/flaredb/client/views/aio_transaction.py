@@ -141,9 +141,3 @@ class TypedTransaction[K, V](TypedWrites[K, V]):
 
     def _as_one_call(self) -> Any:
         return self.join().order.alone()
-
-    async def _swap_keeping_expiry(
-        self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
-    ) -> bool:
-        swap = self._calls._operations.compare_and_swap(name, before, data, ttl, **options, keeps_expiry=True)
-        return bool(await self._calls._change(swap))

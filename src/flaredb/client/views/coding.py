@@ -106,6 +106,27 @@ class Coding[K, V]:
         """Like encoded, where None stands for no value."""
         return None if value is None else self.encoded(name, value)
 
+    def as_read(self, value: V | None) -> bytes | None:
+        """What would be stored for a value that was just read; None if it has no fields, or cannot be written."""
+        if value is None or isinstance(value, str | bytes | int | float):
+            return None
+        try:
+            return self.codec.encode_value(value)
+        except Exception:
+            return None
+
+    def changed(self, name: bytes, before: bytes | None, as_read: bytes | None, value: V) -> bytes:
+        """Like encoded, with the fields of ``before`` that the codec's class does not know. Errors: CodecError."""
+        data = self.encoded(name, value)
+        if before is None or as_read is None or as_read == before:
+            return data
+        from flaredb.client.unknown_fields import encoded_with_unknown  # here, because few programs need it
+
+        try:
+            return encoded_with_unknown(before, as_read, data, self.codec.decode_value, "the codec's class")
+        except CodecError as error:
+            raise _codec_error(f"the value of key {shown(name)} cannot be changed: {error}", name, before) from error
+
     def row(self, key: K, value: V) -> tuple[bytes, bytes]:
         """The stored pair. Errors: CodecError if it could not be read back."""
         name = self.new_name(key)
