@@ -72,6 +72,16 @@ def test_an_update_that_meets_other_writers_keeps_the_last_expiry(conflicts):
         assert 80_000 < view.ttl("k") <= 90_000
 
 
+@pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
+@pytest.mark.parametrize(("first", "later"), [(None, 90_000), (500_000, 90_000), (90_000, None)])
+def test_an_expiry_that_changes_during_an_update_is_the_one_that_stays(first, later, isolation):
+    with MemoryDatabase(isolation=isolation) as db:
+        view = db.view("v/", "json")
+        view.put("k", 0, ttl=first)
+        assert view.update("k", lambda old: old + view.expire("k", later)) == view.get("k") == 1
+        assert view.ttl("k") == pytest.approx(later or math.inf, rel=0.1)
+
+
 def test_frequent_updates_of_raw_data_do_not_keep_a_value_alive():
     store = MemoryStore()
     with MemoryClient(store) as raw:

@@ -191,7 +191,7 @@ class _Attempts:
     """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
 
     def __init__(self, calls: Any, name: bytes, timeout: Timeout) -> None:
-        self._is_database = hasattr(calls, "_repeated")
+        self.is_database = hasattr(calls, "_repeated")
         self._name = name
         self._timeout = None if timeout is None else in_seconds(timeout)
         self._began_s = now_s()
@@ -202,14 +202,14 @@ class _Attempts:
     @property
     def timeout(self) -> float | None:
         """For the next call. A raw swap keeps the whole timeout, because nothing can settle one that is cut short."""
-        if self._timeout is None or not self._is_database:
+        if self._timeout is None or not self.is_database:
             return self._timeout
         return max(min(SWAP_S_MIN, self._timeout), self._began_s + self._timeout + self._function_s - now_s())
 
     @property
     def needs_transaction(self) -> bool:
         """True if the call is to go on by ``in_transaction``."""
-        return self._is_database and self._lost >= SWAPS_MAX
+        return self.is_database and self._lost >= SWAPS_MAX
 
     def call[T](self, change: Callable[[T], T], old: T) -> T:
         """Call the program's function."""
@@ -408,7 +408,10 @@ class TypedWrites[K, V](TypedReads[K, V], TypedDictWrites[K, V]):
         coding, name = self._coding, self._coding.new_name(key)
         attempts = _Attempts(self._calls, name, timeout)
         with self._as_one_call():
-            before = self._read_to_change(name, {"timeout": timeout})
+            if attempts.is_database:
+                before, expires_ms = self._calls._get_with_expiry(name, timeout)
+            else:
+                before, expires_ms = self._read_to_change(name, {"timeout": timeout}), None
             while not attempts.needs_transaction:
                 old = coding.value(name, before)
                 as_read = coding.as_read(old)
@@ -420,13 +423,17 @@ class TypedWrites[K, V](TypedReads[K, V], TypedDictWrites[K, V]):
                 is_same_kind = type(value) is type(old)
                 data = None if value is None else coding.changed(name, before, as_read if is_same_kind else None, value)
                 if ttl is None and before is not None and data is not None:
+                    if expires_ms is not None and self._calls._swap_as_read(
+                        name, before, data, expires_ms, attempts.timeout
+                    ):
+                        return value
                     swapped = self._swap_keeping_expiry(name, before, data, None, {"timeout": attempts.timeout})
                 else:
                     swapped = self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=attempts.timeout)
                 if swapped:
                     return value
                 attempts.note_lost()
-                before = swapped.previous
+                before, expires_ms = swapped.previous, None
         updated: V | None = attempts.update_in_transaction(self, key, change, ttl)
         return updated
 
