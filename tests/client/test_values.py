@@ -137,10 +137,10 @@ def through_cache(db, kind, value):
     return compute(Deposit(amount=1))
 
 
-everywhere = pytest.mark.parametrize("through", [through_table, through_view, through_queue, through_cache])
+everywhere = pytest.mark.parametrize("through", [through_table, through_view, through_queue])
 
 
-@everywhere
+@pytest.mark.parametrize("through", [through_table, through_view, through_queue, through_cache])
 @pytest.mark.parametrize(
     ("kind", "value"),
     [
@@ -176,11 +176,7 @@ def test_a_value_reads_back_equal(db, through, kind, value):
     ],
 )
 def test_a_value_that_would_lose_data_is_refused(db, through, kind, value):
-    if through is through_cache and not isinstance(value, pydantic.BaseModel):
-        with pytest.warns(flaredb.ConversionWarning, match="another value"):
-            through(db, kind, value)
-        return
-    with pytest.raises(TypeError if through is through_cache else flaredb.CodecError, match="would be lost") as raised:
+    with pytest.raises(flaredb.CodecError, match="would be lost") as raised:
         through(db, kind, value)
     assert "password" not in str(raised.value)
     assert db.count() == 0
@@ -358,12 +354,6 @@ def test_a_subclass_without_further_fields_is_written_with_a_warning(db, through
 def test_a_field_that_its_class_always_computes_anew_is_written_with_a_warning(db, through):
     with pytest.warns(flaredb.ConversionWarning, match="another value of .*token"):
         through(db, Invitation, Invitation())
-
-
-def test_a_cached_result_is_what_the_annotation_makes_of_it(db):
-    short = make_dataclass("Short", [("price", int)])
-    with pytest.warns(flaredb.ConversionWarning, match="Short in place of Long"):
-        assert through_cache(db, short, make_dataclass("Long", [("percent", int)], bases=(short,))(1, 2)) == short(1)
 
 
 def test_a_loss_is_found_at_the_end_of_a_long_value(db):

@@ -217,6 +217,18 @@ def backend(location, **options):
 
 
 @only_database
+def test_the_cache_works_in_the_function_of_a_transaction(cache, db):
+    def work(_):
+        cache.set_many({"a": 1, "b": 2})
+        found = [cache.add("c", 3), cache.get_or_set("d", 4), cache.incr("a"), cache.touch("a"), cache.delete("b")]
+        cache.delete_many(["c"])
+        cache.clear()
+        return found
+
+    assert (db.run_transaction(work), db.count()) == ([True, 4, 2, True, True], 0)
+
+
+@only_database
 def test_incr_in_a_database_does_not_revive_a_counter_that_is_deleted_meanwhile(cache, db, monkeypatch):
     cache.set("n", 5, 60)
     kind = type(db.transaction())

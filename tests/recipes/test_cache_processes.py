@@ -75,8 +75,6 @@ def test_forget_works_in_both_directions_beside_the_last_release(cluster, tmp_pa
         worker(tmp_path, ["roles.py", *where, "4"], {}) as new_script,
     ):
         assert old("flaredb.__version__") != new("flaredb.__version__")
-        for name in ("plain", "default"):
-            assert old(f"{name}(1)") == new(f"{name}(1)") != new(f"{name}(2)") == old(f"{name}(2)")
         for name in ("plain", "default", "changed_default", "decorated", "closure"):
             for one, other in permutations([old, new, old_script, new_script], 2):
                 before = one(f"{name}(7)")

@@ -62,8 +62,6 @@ WITH_CONTRACTS = since("0.6.0")
 """Its definitions of tables record what each upgrade changes."""
 WITH_PLACEMENT = since("0.7.0")
 """Its PD stores loads, orders, ended operators and drains."""
-WITH_CACHE_HITS = since("0.7.0")
-"""The results that earlier releases have cached are computed again."""
 WITH_MACHINES = since("0.8.0")
 """It has the files PD_MEMBERS and REMOVED, and host labels with an address."""
 WITH_SAMPLES = since("0.9.0")
@@ -91,7 +89,7 @@ def count_spans(store):
 
 def check_database(release, db, *, has_history=True):
     database.check(db, has_history=has_history)
-    assert (database.cached(db) == int(db[b"db-answer"])) == (release in WITH_CACHE_HITS)
+    assert database.cached(db) != int(db[b"db-answer"]), "earlier releases cached results that read back changed"
     if release in WITH_TABLES:
         modelled.check(db)
     if release in WITH_CONTRACTS:

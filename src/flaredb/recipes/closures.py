@@ -18,7 +18,7 @@ from pathlib import PurePath
 from types import CellType, FunctionType, MethodType, ModuleType
 from typing import Any
 
-from flaredb.values.comparing import field_names
+from flaredb.values.comparing import field_names, zone_of
 from flaredb.values.formats import encode_msgpack
 
 log = logging.getLogger("flaredb.recipes.cache_keys")
@@ -26,6 +26,8 @@ log = logging.getLogger("flaredb.recipes.cache_keys")
 SCALARS = (int, bool, float, str, bytes)
 VALUES_MAX = 1_000
 HELD_MAX = 256
+
+_MODEL_STATE = "__pydantic_extra__", "__pydantic_private__", "__pydantic_fields_set__"
 
 _first_definitions: dict[str, Any] = {}
 _tokens: dict[int, bytes] = {}
@@ -63,6 +65,11 @@ def is_global(value: Any) -> bool:
             parts = "__code__", "__closure__", "__defaults__", "__kwdefaults__"
             return first is value or all(getattr(first, part) == getattr(value, part) for part in parts)
     return False
+
+
+def identity_of(value: object) -> Any:
+    """A description that no other object has, in any process."""
+    return "object", os.getpid(), _token_of(value)
 
 
 def _token_of(value: object) -> bytes:
@@ -126,7 +133,7 @@ class Closure:
 
     def _identify(self, name: str, value: object) -> Any:
         _warn_once(self._name, name)
-        return "object", os.getpid(), _token_of(value)
+        return identity_of(value)
 
     def _describe(self, name: str, value: Any, path: tuple[int, ...]) -> Any:
         """Errors: OverflowError if it is too large."""
@@ -153,9 +160,9 @@ class Closure:
         if kind is MethodType:
             owner = value.__self__
             return self._describe(name, value.__func__, path), self._variable("self", CellType(owner), id(owner), path)
-        if (members := _members(value)) is None:
+        if (members := members_of(value)) is None:
             with contextlib.suppress(TypeError):  # a UUID, a Decimal, a date and so on
-                return name_of(kind), encode_msgpack(value), str(getattr(value, "tzinfo", None))
+                return name_of(kind), encode_msgpack(value), str(getattr(value, "tzinfo", None)), zone_of(value)
             return self._identify(name, value)
         parts = [self._describe(name, member, path) for member in members]
         return name_of(kind), sorted(parts, key=encode_msgpack) if issubclass(kind, set | frozenset) else parts
@@ -202,7 +209,8 @@ class Captured:
         return closure
 
 
-def _members(value: Any) -> list[Any] | None:
+def members_of(value: Any) -> list[Any] | None:
+    """All that a collection or record holds, also in private; None for other values."""
     kind: Any = type(value)
     if kind is functools.partial:
         return [value.func, value.args, value.keywords]
@@ -210,8 +218,8 @@ def _members(value: Any) -> list[Any] | None:
         members = [*value, *value.values(), getattr(value, "default_factory", None)]
     elif issubclass(kind, list | tuple | set | frozenset):
         members = list(value)
-    elif names := field_names(kind):
-        members = [getattr(value, name, None) for name in (*names, "__pydantic_extra__", "__pydantic_private__")]
+    elif (names := field_names(kind)) is not None:
+        members = [getattr(value, name, None) for name in (*names, *_MODEL_STATE)]
     else:
         return None
     if "<locals>" in kind.__qualname__:  # its methods are closures too

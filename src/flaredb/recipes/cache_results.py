@@ -1,0 +1,98 @@
+"""Encodes the result of a cached function, or refuses one that its caller could tell from its copy."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import date, datetime, time
+from decimal import Decimal
+from functools import cached_property, lru_cache
+from itertools import chain, count
+from typing import Any
+
+import msgspec
+
+from flaredb.numpy_scalars import python_scalar
+from flaredb.values.comparing import LEAVES, Difference, field_names, is_equal, zone_of
+from flaredb.values.formats import TIMES, to_builtin
+
+_PLAIN = LEAVES - {datetime}
+
+
+def encode_result[R](made: R, decode: Callable[[bytes], R]) -> tuple[bytes, R]:
+    """The bytes of a result, and what they read back as. Errors: TypeError, ValueError."""
+    data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
+    if (change := _first_change(made, result := decode(data))) is None:
+        return data, result
+    kept = [bytes, bytearray, memoryview, TIMES[0]]
+    data = msgspec.msgpack.encode(_with_offsets(msgspec.to_builtins(made, builtin_types=kept, enc_hook=to_builtin)))
+    with suppress(ValueError):
+        if (other := _first_change(made, result := decode(data))) is None:
+            return data, result
+        change = change if isinstance(other.read, str) else other
+    is_zone = isinstance(change.read, datetime | time)
+    advice = "return it in UTC, or declare it and give it a fixed offset" if is_zone else "return it in that form"
+    raise ValueError(f"{change}: {advice}" + ", or declare its type in the return annotation" * (not is_zone))
+
+
+def _with_offsets(plain: Any) -> Any:
+    """MessagePack's timestamps lack the offset. Text has it, and a declared datetime is read from that too."""
+    if isinstance(plain, dict):
+        return dict(zip(map(_with_offsets, plain), map(_with_offsets, plain.values()), strict=True))
+    if isinstance(plain, list | tuple):
+        return tuple(map(_with_offsets, plain))
+    return msgspec.to_builtins(plain) if isinstance(plain, TIMES[0]) and plain.utcoffset() else plain
+
+
+def _first_change(given: Any, read: Any, outer: tuple[int, ...] = ()) -> Difference | None:
+    """The first part that differs, also by its type or time zone. ``outer``: the ids of the parts around it."""
+    kind: Any = type(given)
+    if given is read or (kind is type(read) and kind in _PLAIN and is_equal(given, read)) or id(given) in outer:
+        return None
+    is_same, step = class_of(given) is class_of(read) or {kind, type(read)} == {list, tuple}, "[{!r:.40}]"
+    pairs: Any = ()
+    if isinstance(given := python_scalar(given), date | time) or (kind is int and type(read) in (float, Decimal)):
+        is_same = is_equal(given, read) and zone_of(given) == zone_of(read)  # annotations allow subclasses, and ints
+    elif not is_same:
+        is_same = type(given) is not kind and _first_change(given, read) is None  # a scalar of NumPy
+    elif field_names(kind) is not None:
+        pairs, step = [(n, getattr(given, n, None), getattr(read, n, None)) for n in _attribute_names(given)], ".{}"
+        if ignored := _ignored_names(kind):  # the class may give these new values
+            pairs = [(n, a, b) for n, a, b in pairs if n not in ignored or type(a) is not type(b) or is_equal(a, b)]
+    elif isinstance(given, list | tuple | deque):
+        is_same, pairs = len(given) == len(read), zip(count(), given, read)
+    elif isinstance(given, Mapping | set | frozenset):
+        keys = {key: key for key in read}
+        is_same, pairs = keys.keys() == set(given), ((key, key, keys[key]) for key in given)
+        if isinstance(given, Mapping):
+            pairs = chain(pairs, ((key, given[key], read[key]) for key in given))
+    else:
+        is_same = is_equal(given, read)
+    outer = (*outer, id(given))
+    for name, part, other in pairs if is_same else ():
+        if found := _first_change(part, other, outer):
+            return found._replace(path=step.format(name) + found.path)
+    return None if is_same else Difference("", given, read)
+
+
+def class_of(record: Any) -> Any:
+    """Pydantic's Box[int] is a Box."""
+    return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
+
+
+def _attribute_names(record: Any) -> list[str]:
+    """Its fields, and the other attributes that it cannot compute again."""
+    kind: Any = type(record)
+    fields = field_names(kind) or ()
+    others = [name for name in getattr(record, "__dict__", ()) if name not in fields and not name.startswith("__")]
+    return [
+        *fields,
+        *("__pydantic_extra__", "__pydantic_private__") * hasattr(kind, "__pydantic_fields__"),
+        *(name for name in others if not isinstance(getattr(kind, name, None), cached_property)),
+    ]
+
+
+@lru_cache(maxsize=1024)
+def _ignored_names(kind: Any) -> set[str]:
+    return set(field_names(kind) or ()) - set(field_names(kind, True) or ())
