@@ -164,9 +164,10 @@ def test_classes_with_different_defaults_change_the_definition_once(db):
         table, kind = program(db, [("level", int, number % 2)], indexes={"level": "level"})
         table.put(kind(number))
         definitions.append(db[LAYOUT.definition])
-    assert (len(set(definitions[1:])), stored_fields(db)["level"].default) == (1, msgspec.UNSET)
+    assert (len(set(definitions[1:])), stored_fields(db)["level"].default) == (1, 0)
     program(db, [("level", int, 7)])[0].build_indexes()
-    assert stored_fields(db)["level"].default == LAYOUT.parse(db[LAYOUT.definition]).indexes[0].columns[0].default == 7
+    level, (index,) = stored_fields(db)["level"], LAYOUT.parse(db[LAYOUT.definition]).indexes
+    assert (level.new_default, level.first_default, index.columns[0].default) == (7, 0, 0)
 
 
 def test_a_check_finds_rows_that_the_class_refuses_or_reads_with_other_index_entries(db):

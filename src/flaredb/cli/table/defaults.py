@@ -22,10 +22,10 @@ class Defaults:
         """Complete a row in place, and return it. One of an older version stays as it is."""
         if version == self._table.stored.version and not row.keys() >= self._fields.keys():
             for field in [field for name, field in self._fields.items() if name not in row]:
-                if field.default is UNSET or field.computed or self.must_lack(field, row):
+                if field.first_default is UNSET or field.computed or self.must_lack(field, row):
                     self._lacking.add(field.name)
                 else:
-                    row[field.name] = field.default
+                    row[field.name] = field.first_default
         return row
 
     def must_lack(self, field: Field, row: Row) -> bool:

@@ -87,7 +87,11 @@ async def show(call: Call, name: str, view: bytes | None) -> None:
 
 def _type_text(field: Field) -> str:
     text = f"{'list of ' * field.each}one of {text_of(field.choices)}" if field.choices else field.type_name
-    default = "" if field.default is msgspec.UNSET else f", default {msgspec.json.encode(field.default).decode()}"
+    default = (
+        "" if field.new_default is msgspec.UNSET else f", default {msgspec.json.encode(field.new_default).decode()}"
+    )
+    if field.new_default is not msgspec.UNSET and field.first_default not in (msgspec.UNSET, field.new_default):
+        default += f" ({msgspec.json.encode(field.first_default).decode()} in rows that lack it)"
     return f"{text}{' or null' * field.nullable}{default}{', computed' * field.computed}"
 
 

@@ -22,7 +22,7 @@ from flaredb.client.tables.aio_definition import store_definition
 from flaredb.client.tables.aio_trial import Purpose, require_trial
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, defaults_of, encode_row, shown_key, span
+from flaredb.client.tables.stored import Definition, Row, StoredIndex, defaults_of, encode_row, filled, shown_key, span
 from flaredb.client.txn.aio_transaction import Transaction
 
 Keys = list[bytes]
@@ -156,7 +156,7 @@ class Rows[R]:
 
     def put(self, key: bytes, row: Row, ttl: Any, is_insert: bool) -> None:
         """Set the change of a row that was read. Errors: KeyExistsError for an insert; CodecError."""
-        change = self.changes[key]
+        change, row = self.changes[key], filled(row, self._declared.records.explicit)
         if is_insert and change.new is not None:
             text = f"table {self._layout.name!r} already has a row with the key {shown_key(key)}"
             raise KeyExistsError(text, key=self._layout.rows + key)

@@ -10,17 +10,21 @@ from functools import cached_property
 from typing import Any
 
 import msgspec
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError
 from flaredb.client.tables.contract import changed_types, contradictions, former_names, misread_fields, misspelled
+from flaredb.client.tables.defaults import carried, constant_default, declared_defaults, is_stored, superseded
 from flaredb.client.tables.encodings import misread_paths, misread_value
 from flaredb.client.tables.factories import changing_default, has_factories
 from flaredb.client.tables.fields import (
     declared_fields,
+    given_up,
     is_outdated,
     observed_fields,
     other_names,
+    reads_unknown_fields,
     with_class,
     zones_in,
 )
@@ -28,12 +32,14 @@ from flaredb.client.tables.records import RecordType, record_type, suggestion
 from flaredb.client.tables.stored import (
     FORMAT,
     Column,
+    Defaults,
     Definition,
     Field,
     Layout,
     Row,
     StoredIndex,
     described,
+    filled,
     key_of,
     values_of,
     version_of,
@@ -49,6 +55,7 @@ VERSION_TRUSTED_S = 10
 """Readers that met a row of a version assume for so long that nobody rolls it back and declares it anew."""
 
 _SAVE = "call rewrite(name) with a new name, which saves a value in each row"
+_RENAME = "declare the next version, with an upgrade that copies its value, or maps its name to None"
 CHANGING = "gets other values at each upgrade from version {}: " + _SAVE
 
 
@@ -79,6 +86,9 @@ class Declaration[R]:
     _confirmed_again = -math.inf
     _trusted = (1, -math.inf)
     """Rows up to this version can be read, until this time, without a read of the definition."""
+
+    is_unrecorded = False
+    """The definition lacks a field that has a default in the class. Another class may add it with another one."""
 
     assumed: bytes | None = None
     """The stored definition that the last put has found. The next may assume it, because its commit checks that."""
@@ -129,6 +139,13 @@ class Declaration[R]:
         """The kinds of datetimes that rows have shown, by the table's id, its version and the field."""
         self._derives: dict[str, bool] = {}
         self._former_names: dict[str, str] = {}
+        self._replaced: tuple[list[str], list[str]] = [], []
+        """The required fields that the class lacks, and the new ones that it has instead."""
+        self._defaults: Defaults = {}
+        """What a row has where it lacks a value, if the class would give another."""
+        self._defaults_of = 0, 0
+        """The id and version of the table for which those hold."""
+        self._constants: dict[str, Any] = {}
         self._misread: tuple[int, list[tuple[Field, Field]]] = 1, []
         """The table's version, and its ``misread_fields``."""
 
@@ -136,6 +153,11 @@ class Declaration[R]:
     def fields(self) -> tuple[Field, ...]:
         """Of the class."""
         return declared_fields(self.records.kind)
+
+    @cached_property
+    def _read_names(self) -> dict[str, str]:
+        """The field that the class reads from each name in a row."""
+        return other_names(self.records) | {field.name: field.name for field in self.fields}
 
     @cached_property
     def _own_key_type(self) -> type | None:
@@ -177,7 +199,7 @@ class Declaration[R]:
             self._compare_fields(stored)
             self.confirmed = stored
         if stored.version < self.versions.current:
-            return self.versions.definition(stored, self.new_definition(now))
+            return self._succeeding(stored, self.versions.definition(stored, self.new_definition(now)))
         return stored
 
     def overriding(self, data: bytes, now: int) -> Definition:
@@ -185,12 +207,58 @@ class Declaration[R]:
         self._check_usable(stored := self.layout.parse(data))
         self.confirmed = None
         self._compare_fields(stored)
-        return self.versions.overriding(stored, self.new_definition(now))
+        return self._succeeding(stored, self.versions.overriding(stored, self.new_definition(now)))
+
+    def _succeeding(self, stored: Definition, new: Definition) -> Definition:
+        return carried(stored, replace(new, fields=self._with_constants(stored, new.fields)), self.records.kind)
+
+    def _with_constants(self, stored: Definition, fields: tuple[Field, ...]) -> tuple[Field, ...]:
+        """With the values of constant factories. Only those of added fields are called, as reads of old rows do."""
+        added = {field.name for field in fields if field.default is UNSET} - {field.name for field in stored.fields}
+        for name in added - self._constants.keys():
+            self._constants[name] = constant_default(self.records, name)
+        found = {name: {"": self._constants[name]} for name in added if self._constants[name] is not UNSET}
+        return tuple(replace(f, absent=f.absent | found[f.name]) if f.name in found else f for f in fields)
+
+    def _compare_defaults(self, stored: Definition) -> None:
+        kind, names, defaults = self.records.kind, {field.name for field in stored.fields}, Defaults()
+        own, upgrades = declared_defaults(kind), stored.upgrades
+        self.is_unrecorded = stored.version == self.versions.current and not own.keys() <= names
+        if stored.version < self.versions.current:
+            upgrades = carried(stored, self.versions.definition(stored, self.new_definition(0)), kind).upgrades
+        else:
+            defaults = superseded(stored, kind, self.fields)
+        if self._defaults_of == (stored.id, stored.version):  # a snapshot may show the time before a field was added
+            defaults |= {name: paths for name, paths in self._defaults.items() if name not in names}
+        self._defaults, self._defaults_of = defaults, (stored.id, stored.version)
+        self.versions.defaults = {each.version: each.defaults for each in upgrades}
+        self.records.explicit = {
+            name: {path: value for path, value in own.get(name, {}).items() if path in paths and value is not UNSET}
+            for name, paths in defaults.items()
+        }
+
+    def _replacing(self, stored: Definition) -> tuple[list[str], list[str]]:
+        """The required fields that the class lacks, and its new ones, if it has both, as after a rename."""
+        kind, names, read = self.records.kind, {field.name for field in stored.fields}, self._read_names
+        lacking = [name for name in given_up(stored, self.fields) if name not in read]
+        found = {read[name] for name in names & read.keys()}
+        added = [field.name for field in self.fields if field.name not in found and is_stored(kind, field.name)]
+        is_same_version = stored.version == self.versions.current
+        is_replacing = lacking and added and is_same_version and not reads_unknown_fields(kind)
+        return (lacking, added) if is_replacing else ([], [])
 
     def _compare_fields(self, stored: Definition) -> None:
-        self._former_names = former_names(stored, self.fields, other_names(self.records))
+        self._former_names = former_names(stored, self.fields, self._read_names)
         self._misread = stored.version, misread_fields(stored, self.fields)
-        needs_care = self._former_names or self._misread[1] or has_factories(self.records.kind)
+        self._replaced = self._replacing(stored)
+        self._compare_defaults(stored)
+        needs_care = (
+            self._former_names
+            or self._replaced[0]
+            or self._defaults
+            or self._misread[1]
+            or has_factories(self.records.kind)
+        )
         self._plain_kind = None if needs_care else self.records.kind
         self.versions.utf8_fields = [
             field.name for field in self.fields if field.encodings.get("") == field.type == "utf8"
@@ -284,9 +352,16 @@ class Declaration[R]:
         """
         if definition is self._complete and not replaces:
             return definition
+        lacking, added = self._replacing(definition)
+        if lacking:
+            raise TableError(
+                f"this class cannot write to table {self.layout.name!r}, because it lacks the required field "
+                f"{', '.join(lacking)}, and adds {', '.join(added)}: {_RENAME}; if no row has it, call redefine()"
+            )
         upgrades = self.versions.recorded(definition)
         if is_written or replaces or upgrades != definition.upgrades or is_outdated(definition, self.fields):
-            new = replace(with_class(definition, observed_fields(self.records, rows), replaces), upgrades=upgrades)
+            fields = self._with_constants(definition, observed_fields(self.records, rows))
+            new = replace(with_class(definition, fields, replaces), upgrades=upgrades)
             if msgspec.json.encode(new) != msgspec.json.encode(definition):
                 return new
         self._complete = definition
@@ -377,7 +452,7 @@ class Declaration[R]:
         if record is None:
             raise TypeError("a record is needed, not None: a function must return the changed record")
         try:
-            return self.records.row(record)
+            return filled(self.records.row(record), self.records.explicit)
         except (TypeError, CodecError) as error:
             key = ", ".join(repr(self.records.value_in(record, column)) for column in self.key)
             row = f"row ({key:.200}) of " * isinstance(record, self.records.kind)
@@ -408,9 +483,22 @@ class Declaration[R]:
         """A stored row in the form of this version. Errors: CodecError; TableError if its version is later."""
         self.check_version(version)
         try:
-            return self.versions.row(version, row)
+            row = self.versions.row(version, row)
         except ValueError as error:
             raise self.layout.unfit(key, str(error)) from error
+        if not self._defaults or filled(row, self._defaults) is row:
+            return row
+        return filled(row, {name: paths for name, paths in self._defaults.items() if not self._finds(name, row)})
+
+    def _finds(self, name: str, row: Row) -> bool:
+        """True if a row lacks a field, but has its value elsewhere: under another name, or for a validator."""
+        if name in row:
+            return False
+        if any(self._read_names.get(each) == name or self._former_names.get(each) == name for each in row):
+            return True
+        field = next(field for field in self.fields if field.name == name)
+        may_read = field.default is not UNSET and reads_unknown_fields(self.records.kind)
+        return may_read and self.records.differ(row, row | {name: field.default})
 
     def misread(self, version: int, stored: Row, row: Row) -> str:
         """The rest of a sentence about a row in which the class takes a value for another, or "". ``row``: upgraded."""
@@ -419,9 +507,8 @@ class Declaration[R]:
             version, stored = recorded, self.versions.row(version, stored, recorded)
         for known, own in pairs if version <= recorded else ():
             name = own.name
-            if not self.versions.sets(version, name) and (
-                why := misread_value(known, own, stored.get(name), row.get(name))
-            ):
+            before, after = (filled(each, {name: known.first_defaults}).get(name) for each in (stored, row))
+            if not self.versions.sets(version, name) and (why := misread_value(known, own, before, after)):
                 return (
                     f"is misread, because {why}: store it as before, or convert {name} in the upgrade to a new version"
                 )
@@ -437,7 +524,7 @@ class Declaration[R]:
     def record(self, key: bytes | None, json: bytes, records: RecordType[Any] | None = None) -> R:
         """The record of an upgraded row, by default of the declared class. Errors: CodecError."""
         try:
-            if records is None and self._former_names:
+            if records is None and (self._former_names or self._replaced[0]):
                 self._check_former_names(msgspec.json.decode(json))
             return (records or self.records).decode(json)
         except Exception as error:
@@ -456,6 +543,11 @@ class Declaration[R]:
                 rest = {each: value for each, value in row.items() if each != former}
                 if not differ(rest, row) and differ(rest, rest | {name: row[former]}):
                     raise ValueError(f"it has {former}, which the class now calls {name}: rename it in an upgrade")
+        lacking, added = self._replaced
+        if (unread := [name for name in lacking if name in row]) and (
+            new := [name for name in added if name not in row]
+        ):
+            raise ValueError(f"it has {unread[0]}, which the class lacks, and no {new[0]}: {_RENAME}")
 
     def decode(self, key: bytes | None, data: bytes) -> R:
         """The record of a stored value. Errors: CodecError; TableError as upgraded."""
@@ -495,15 +587,15 @@ class Declaration[R]:
         return records
 
     def _upgraded_json(self, key: bytes | None, data: bytes) -> bytes:
-        if self.versions.current == 1 and not data.startswith(b"[") and not self._misread[1]:
+        if self.versions.current == 1 and not data.startswith(b"[") and not self._misread[1] and not self._defaults:
             return data
         version, stored = self.layout.versioned_row(key, data)
         row = self.upgraded(key, version, stored)
-        if row is not stored and row != self.upgraded(key, version, stored):
+        if version < self.versions.current and row != self.upgraded(key, version, stored):
             raise self.layout.unfit(key, CHANGING.format(version))
         if why := self.misread(version, stored, row):
             raise self.layout.unfit(key, why)
-        return msgspec.json.encode(row)
+        return data if row is stored and not data.startswith(b"[") else msgspec.json.encode(row)
 
     def unstable(self, record: R, json: bytes) -> str:
         """The rest of a sentence about a row whose next read would give another record, or ""."""

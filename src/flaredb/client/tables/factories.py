@@ -33,7 +33,7 @@ def changing_default(record: Any, data: bytes, decode: Callable[[bytes], Any]) -
     if not (made := list(_made(record, row, ""))):
         return None
     for (path, value), (_, again) in zip(made, _made(decode(data), row, ""), strict=False):
-        if any(differences(value, again)) or _is_present_time(value):
+        if any(differences(value, again)) or is_present_time(value):
             return path[1:]
     return None
 
@@ -43,7 +43,7 @@ def has_factories(kind: type) -> bool:
     return bool(_fields_with_factories(kind))
 
 
-def _is_present_time(value: Any) -> bool:
+def is_present_time(value: Any) -> bool:
     """Two reads in a row get the same day, or the same second, from a clock."""
     if isinstance(value, date):
         return abs(value.toordinal() - date.fromtimestamp(time.time()).toordinal()) <= 1

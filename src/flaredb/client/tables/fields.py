@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import UNSET, inspect
 from msgspec.structs import asdict, replace
 
+from flaredb.client.tables.defaults import declared_defaults, with_first_defaults, with_stored_defaults
 from flaredb.client.tables.encodings import common_encodings, declared_encodings
 from flaredb.client.tables.records import _SAMPLES, RecordType, _alternatives, record_type
 from flaredb.client.tables.stored import Column, Definition, Field, Row, zone_of
@@ -23,7 +24,7 @@ _DETAILS: dict[str, Any] = {
 }
 _JSON_SAMPLES: dict[str, Any] = {"time": "01:00:00", "timedelta": "PT1S", "object": {}, "array": []}
 _CONSTRAINTS = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pattern")
-_ONLY_DETAILED: dict[str, Any] = {"aliases": (), "encodings": {}, "places": None}
+_ONLY_DETAILED: dict[str, Any] = {"aliases": (), "encodings": {}, "places": None, "absent": {}}
 _ZONES = {True: "aware", False: "naive", "AwareDatetime": "aware", "NaiveDatetime": "naive"}
 
 
@@ -36,7 +37,7 @@ def declared_fields(kind: Any) -> tuple[Field, ...]:
 def _declared_fields(kind: Any) -> tuple[Field, ...]:
     records = record_type(kind)
     pairs = zip(records.stored_fields(), records._fields.values(), strict=True)
-    names, encodings = other_names(records), declared_encodings(kind)
+    names, encodings, defaults = other_names(records), declared_encodings(kind), declared_defaults(kind)
     own = set(map(folded, names.values()))
     others = sorted((other, name) for other, name in names.items() if folded(other) not in own)
     return tuple(
@@ -44,6 +45,7 @@ def _declared_fields(kind: Any) -> tuple[Field, ...]:
             _detailed(field, own.type, kind),
             aliases=tuple(other for other, name in others if name == field.name),
             encodings=encodings.get(field.name, {}),
+            absent={path: each for path, each in defaults.get(field.name, {}).items() if path and each is not UNSET},
         )
         for field, own in pairs
     )
@@ -94,6 +96,23 @@ def zones_in(rows: Sequence[Row], name: str) -> set[str]:
     return {zone_of(text) for each in values for text in (each if type(each) is list else (each,)) if type(text) is str}
 
 
+def given_up(definition: Definition, own: tuple[Field, ...]) -> list[str]:
+    """The required fields that a class is the first to lack."""
+    names = {field.name for field in own}
+    return [
+        field.name for field in definition.fields if field.required and not field.retired and field.name not in names
+    ]
+
+
+def reads_unknown_fields(kind: Any) -> bool:
+    """True if code of the class gets a row before the fields that it lacks are left out."""
+    if not is_model(kind):
+        return False
+    found = kind.__pydantic_decorators__
+    is_early = any(each.info.mode != "after" for each in (found.model_validators | found.root_validators).values())
+    return is_early or bool(getattr(kind, "__pydantic_custom_init__", False))
+
+
 def is_outdated(definition: Definition, own: tuple[Field, ...]) -> bool:
     """True if an import that trusts the definition could make a wrong row for a class with these fields."""
     stored = {field.name: field for field in definition.fields}
@@ -103,12 +122,13 @@ def is_outdated(definition: Definition, own: tuple[Field, ...]) -> bool:
         both = _common(known, field)
         if (both if definition.detailed else replace(both, validated=known.validated, **_ONLY_DETAILED)) != known:
             return True
-    return False
+    return bool(given_up(definition, own))
 
 
 def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -> Definition:
     """The definition with the fields of a class. Unless it ``replaces`` them, what other classes need stays."""
     fields = {field.name: field for field in definition.fields}
+    fields |= {name: replace(fields[name], retired=True) for name in given_up(definition, own)}
     for field in own:
         known = fields.get(field.name, field)
         both = _common(known, field)
@@ -118,13 +138,10 @@ def with_class(definition: Definition, own: tuple[Field, ...], replaces: bool) -
         if known.type == field.type:
             first = replace(first, zone=first.zone or second.zone, detail=field.detail)
         first = replace(first, aliases=both.aliases, encodings=(field if is_retyped else both).encodings)
+        first = with_first_defaults(first, known, field, replaces or is_retyped)
         fields[field.name] = replace(first, computed=first.computed or field.computed)
-    defaults = {(f.name, f.type, f.each): f.default for f in own if replaces and f.default is not UNSET}
-
-    def current(c: Column) -> Column:
-        return c if c.derived else replace(c, default=defaults.get((c.name, c.type, c.each), c.default))
-
-    indexes = tuple(replace(index, columns=tuple(map(current, index.columns))) for index in definition.indexes)
+    constant = tuple(fields[field.name] for field in own if replaces and field.default is not UNSET)
+    indexes = tuple(with_stored_defaults(index, constant) for index in definition.indexes)
     return replace(definition, fields=tuple(fields.values()), indexes=indexes, detailed=True)
 
 
@@ -136,10 +153,9 @@ def _common(stored: Field, own: Field) -> Field:
         choices = own.choices and tuple(dict.fromkeys(choices + own.choices))
     differs |= stored.nullable > own.nullable or set(stored.choices) != set(own.choices)
     return replace(
-        stored,
+        with_first_defaults(stored, stored, own, False),
         choices=choices,
         encodings=common_encodings(stored, own),
-        default=stored.default if stored.default == own.default else UNSET,
         required=stored.required or own.required,
         validated=stored.validated or own.validated or differs,
         strict=stored.strict and own.strict and stored.detail == own.detail,

@@ -17,7 +17,7 @@ from msgspec import NODEFAULT, UNSET, inspect
 
 from flaredb import codecs
 from flaredb.client.core.errors import CodecError
-from flaredb.client.tables.stored import TYPES, Column, Field, Row
+from flaredb.client.tables.stored import TYPES, Column, Defaults, Field, Row, filled
 from flaredb.client.unknown_fields import differ, has_more, keeping_unknown
 from flaredb.numpy_scalars import python_scalar
 from flaredb.tuples import pack
@@ -70,6 +70,9 @@ class RecordType[R]:
 
     _has_serializers = False
 
+    explicit: Defaults
+    """Its defaults that rows must have although the class omits them, because a row that lacks them has others."""
+
     def __init__(self, kind: type[R]) -> None:
         self.kind = kind
         info = inspect.type_info(kind)
@@ -84,6 +87,7 @@ class RecordType[R]:
         self.decode = self._codec.decode_value
         self._declared = declared_type(kind)
         self._columns: dict[str, Column] = {}
+        self.explicit = {}
 
     def encode(self, record: R) -> bytes:
         """The stored row of a record. Errors: as row."""
@@ -217,7 +221,7 @@ class RecordType[R]:
     def seen(self, old: Row) -> Row:
         """What is left of a row after this class has read and written it."""
         try:
-            return self._row(self.decode(msgspec.json.encode(old)))
+            return filled(self._row(self.decode(msgspec.json.encode(old))), self.explicit)
         except Exception:  # a row that does not decode can still be replaced
             return {field.stored_name: None for field in self._fields.values()}
 
@@ -310,6 +314,7 @@ class _PydanticType[R](RecordType[R]):
         self._model = model_of(kind)
         self.decode = self._model.decode
         self._columns = {}
+        self.explicit = {}
         self._fields = {
             name: _Field(
                 name,

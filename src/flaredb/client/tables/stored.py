@@ -11,6 +11,7 @@ from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
 from itertools import product
+from operator import is_
 from typing import Any
 from uuid import UUID
 
@@ -33,6 +34,9 @@ VERSION = "flaredb_version"
 
 Row = dict[str, Any]
 """A record as plain JSON."""
+
+Defaults = dict[str, dict[str, Any]]
+"""By the name of a field, and then by the path within it, as in ``Field.encodings``."""
 
 Encoding = str | dict[str, int]
 """Of bytes "base64", "hex" or "utf8"; of an enum the numbers of its members; empty if a serializer decides."""
@@ -116,7 +120,7 @@ class Field(Struct, frozen=True, omit_defaults=True):
     """A row without this field cannot be read."""
 
     default: Any = UNSET
-    """UNSET also while classes disagree. A row then omits a field that is not required, and each reads its own."""
+    """The constant one with which the field was added. Releases before 0.12 store the latest, or UNSET if unclear."""
 
     choices: tuple[Any, ...] = ()
     """The values of an enum or Literal."""
@@ -148,6 +152,30 @@ class Field(Struct, frozen=True, omit_defaults=True):
     provisional: bool = False
     """An import has made it of a column without values. Until a row has one, a later import may change its type."""
 
+    absent: dict[str, Any] = {}
+    """By path: the defaults with which nested fields were added, and the field itself if ``default`` does not tell."""
+
+    latest: Any = UNSET
+    """The default of a later class, if it is not ``default``."""
+
+    retired: bool = False
+    """It is required, but a class has written without it, and had no new field in its place."""
+
+    @property
+    def first_defaults(self) -> dict[str, Any]:
+        """By path: what a stored row has where it lacks a value."""
+        return self.absent if self.default is UNSET else {"": self.default} | self.absent
+
+    @property
+    def first_default(self) -> Any:
+        """What a stored row has if it lacks the field; UNSET if only a class can tell."""
+        return self.absent.get("", self.default)
+
+    @property
+    def new_default(self) -> Any:
+        """What a new row gets if no value is given; UNSET if only a class can tell."""
+        return self.default if self.latest is UNSET else self.latest
+
     @property
     def type_name(self) -> str:
         """The type, for people."""
@@ -162,6 +190,9 @@ class StoredUpgrade(Struct, frozen=True, omit_defaults=True):
     removes: tuple[str, ...] = ()
     whole: bool = False
     """It is a function of the whole row. Then ``sets`` has only the fields that are new in the class, or retyped."""
+
+    defaults: Defaults = {}
+    """The first defaults of the version before, where this version's are others."""
 
     def __str__(self) -> str:
         """Upgrades with the same text count as the same."""
@@ -345,6 +376,27 @@ class Layout:
 def defaults_of(indexes: Iterable[StoredIndex]) -> Row:
     """What the indexed fields hold in a row that lacks them."""
     return {c.name: c.default for index in indexes for c in index.columns if c.default is not msgspec.UNSET}
+
+
+def filled(row: Row, defaults: Defaults) -> Row:
+    """A row with those defaults that it lacks; the same object if it has them all."""
+    for name, paths in defaults.items():
+        for path in sorted(paths):  # an object comes before its fields
+            row = _filled(row, [name, *path.split(".")] if path else [name], paths[path])
+    return row
+
+
+def _filled(value: Any, steps: list[str], default: Any) -> Any:
+    if isinstance(value, list):
+        items = [_filled(item, steps, default) for item in value]
+        return value if all(map(is_, items, value, strict=True)) else items
+    if not isinstance(value, dict):
+        return value
+    if len(steps) == 1:
+        return value if steps[0] in value else value | {steps[0]: default}
+    names = value.keys() if steps[0] == "*" else value.keys() & steps[:1]
+    changed = {name: new for name in names if (new := _filled(value[name], steps[1:], default)) is not value[name]}
+    return value | changed if changed else value
 
 
 def encode_row(version: int, row: Row) -> bytes:

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.tables.stored import Column, Definition, Row, StoredIndex, StoredUpgrade
+from flaredb.client.tables.stored import Column, Defaults, Definition, Row, StoredIndex, StoredUpgrade, filled
 from flaredb.values.formats import to_builtin
 
 Upgrade = Callable[[Row], Row] | Mapping[str, Callable[[Row], Any] | None]
@@ -36,6 +36,8 @@ class Versions:
         self.declared = {number: _described(number, upgrades[number]) for number in sorted(upgrades)}
         self.utf8_fields: list[str] = []
         """Where the class reads bytes from text, and so would misread the base64 of bytes that an upgrade returns."""
+        self.defaults: dict[int, Defaults] = {}
+        """``StoredUpgrade.defaults`` of each version."""
         self._key = [column.name for column in key]
         for number, upgrade in upgrades.items():
             if isinstance(upgrade, Mapping) and upgrade.keys() & self._key:
@@ -49,6 +51,9 @@ class Versions:
             try:
                 texts = [name for name in self.utf8_fields if not self.changes(number, {name})]
                 made = _applied(self._upgrades[number], row, texts)
+                # The function may tell rows apart by the fields that they lack, so the first result counts.
+                if (whole := filled(row, self.defaults.get(number, {}))) is not row:
+                    made = _completed(made, _applied(self._upgrades[number], whole, texts))
             except Exception as error:
                 raise ValueError(f"cannot be upgraded to version {number}: {type(error).__name__}: {error}") from error
             if any(made.get(name) != row.get(name) for name in self._key):
@@ -161,6 +166,15 @@ def _applied(upgrade: Upgrade, row: Row, texts: Iterable[str] = ()) -> Row:
     plain = _as_json(made)
     _check_finite(made, plain)
     return plain
+
+
+def _completed(value: Any, fuller: Any) -> Any:
+    """``value`` with the fields, at any depth, that only ``fuller`` has."""
+    if isinstance(value, dict) and isinstance(fuller, dict):
+        return fuller | {name: _completed(each, fuller.get(name)) for name, each in value.items()}
+    if isinstance(value, list) and isinstance(fuller, list) and len(value) == len(fuller):
+        return list(map(_completed, value, fuller, strict=True))
+    return value
 
 
 def _as_json(row: Row) -> Row:

@@ -1,0 +1,121 @@
+"""A row that lacks a field keeps the default with which the field was added, whatever a later class declares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import Annotated, Any, get_args, get_origin
+
+from msgspec import NODEFAULT, UNSET
+from msgspec.structs import replace
+
+from flaredb.client.tables.encodings import DEPTH_MAX
+from flaredb.client.tables.factories import annotated_fields, is_present_time
+from flaredb.client.tables.records import RecordType, record_type
+from flaredb.client.tables.stored import Defaults, Definition, Field, StoredIndex
+
+FACTORY_CALLS = 8
+"""A ``default_factory`` is constant if so many calls give the same value."""
+
+
+@lru_cache(maxsize=256)
+def declared_defaults(kind: Any) -> Defaults:
+    """Those of a class and its nested classes. UNSET stands for a ``default_factory``, which is not called."""
+    found: Defaults = {}
+    for (name, *steps), default in _walk(kind, (), ()):
+        found.setdefault(name, {})[".".join(steps)] = default
+    return found
+
+
+def _walk(annotation: Any, path: tuple[str, ...], outer: tuple[Any, ...]) -> Iterator[tuple[tuple[str, ...], Any]]:
+    kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if kind in outer or len(outer) > DEPTH_MAX:
+        return
+    if kind is Annotated:
+        yield from _walk(arguments[0], path, outer)
+    elif isinstance(kind, type) and issubclass(kind, Mapping) and len(arguments) == 2:
+        yield from _walk(arguments[1], (*path, "*"), outer)
+    elif isinstance(kind, type) and (fields := annotated_fields(kind)):
+        with suppress(Exception):  # a class that no table could have, such as one that is stored as an array
+            records = record_type(kind)
+            for own, field in zip(records._fields.values(), records.stored_fields(), strict=True):
+                if is_stored(kind, field.name) and (field.default is not UNSET or callable(own.factory)):
+                    yield (*path, field.name), field.default
+        for each in fields:
+            yield from _walk(each.annotation, (*path, each.stored_name), (*outer, kind))
+    elif meant := getattr(kind, "__value__", None) or getattr(kind, "__supertype__", None):  # an alias or NewType
+        yield from _walk(meant, path, (*outer, kind))
+    else:  # a path cannot tell the classes of a union apart, so it has only the defaults that they share
+        found = [(each, list(_walk(each, path, outer))) for each in arguments]
+        first, *others = [pairs for each, pairs in found if pairs or _may_be_object(each)] or [[]]
+        yield from (pair for pair in first if all(pair in other for other in others))
+
+
+def is_stored(kind: Any, name: str) -> bool:
+    """False for a field that a Pydantic model excludes."""
+    return not getattr(getattr(kind, "__pydantic_fields__", {}).get(name), "exclude", False)
+
+
+def _may_be_object(annotation: Any) -> bool:
+    kind = get_origin(annotation) or annotation
+    return kind is Any or (isinstance(kind, type) and (issubclass(kind, Mapping) or bool(annotated_fields(kind))))
+
+
+def constant_default(records: RecordType[Any], name: str) -> Any:
+    """What the ``default_factory`` of a stored field gives at every call, as in a row; otherwise UNSET."""
+    factory = next(each.factory for each in records._fields.values() if each.stored_name == name)
+    if factory not in (None, NODEFAULT):
+        with suppress(Exception):  # it may need arguments
+            plain = records._plain(value := factory())
+            if not is_present_time(value) and all(records._plain(factory()) == plain for _ in range(FACTORY_CALLS)):
+                return plain
+    return UNSET
+
+
+def with_first_defaults(new: Field, known: Field, own: Field, replaces: bool) -> Field:
+    """``new``, which a class with the field ``own`` makes of ``known``, with the defaults that rows rely on."""
+    is_free = "" not in known.first_defaults or (new.type, new.each) != (known.type, known.each)
+    default = own.default if replaces and is_free else known.default
+    first = own.first_defaults | known.first_defaults
+    absent = {path: value for path, value in first.items() if path or value != default}
+    latest = known.latest
+    if replaces or latest is UNSET:
+        latest = UNSET if own.default == default else own.default
+    return replace(new, default=default, absent=absent, latest=latest)
+
+
+def with_stored_defaults(index: StoredIndex, fields: tuple[Field, ...]) -> StoredIndex:
+    """The index whose columns give a row what it reads as, if it lacks their fields."""
+    first = {(f.name, f.type, f.each): f.first_default for f in fields if f.first_default is not UNSET}
+    columns = (
+        c if c.derived else replace(c, default=first.get((c.name, c.type, c.each), c.default)) for c in index.columns
+    )
+    return replace(index, columns=tuple(columns))
+
+
+def superseded(stored: Definition, kind: Any, fields: tuple[Field, ...], all_others: bool = False) -> Defaults:
+    """The first defaults in whose place a class would give others. ``all_others``: also of the fields that it lacks."""
+    declared, own, found = declared_defaults(kind), {field.name: field for field in fields}, Defaults()
+    for known in stored.fields:
+        defaults = dict(declared.get(known.name, {}))
+        if known.name not in own:
+            defaults = dict.fromkeys(known.first_defaults if all_others else (), UNSET)
+        elif own[known.name].required and not known.validated:  # otherwise the earlier class may have computed it
+            defaults[""] = UNSET
+        if paths := {path: value for path, value in known.first_defaults.items() if defaults.get(path, value) != value}:
+            found[known.name] = paths
+    return found
+
+
+def carried(stored: Definition, new: Definition, kind: Any) -> Definition:
+    """``new``, which a class has made to replace ``stored``, with the defaults that the stored rows rely on."""
+    defaults = {each.version: each.defaults for each in stored.upgrades}
+    if new.version > stored.version:
+        may_read_others = any(each.whole for each in new.upgrades if each.version > stored.version)
+        defaults[stored.version + 1] = superseded(stored, kind, new.fields, may_read_others)
+    else:
+        known = {(field.name, field.type, field.each): field for field in stored.fields}
+        fields = tuple(with_first_defaults(f, known.get((f.name, f.type, f.each), f), f, True) for f in new.fields)
+        new = replace(new, fields=fields, indexes=tuple(with_stored_defaults(each, fields) for each in new.indexes))
+    return replace(new, upgrades=tuple(replace(each, defaults=defaults.get(each.version, {})) for each in new.upgrades))
