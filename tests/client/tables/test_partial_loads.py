@@ -156,3 +156,27 @@ def test_a_forgotten_rename_is_found_in_the_rows_that_a_load_changes(db):
     with pytest.raises(flaredb.errors.FlareDBError, match="old"):
         newer.load([{"id": 1, "a": 2}])
     assert older.get(1) == kind(1, 1, "value")
+
+
+def test_a_stored_field_that_a_validator_renames_does_not_undo_the_load(db):
+    class Book(pydantic.BaseModel):
+        id: int
+        title: str = ""
+        copies: int = 0
+
+        @pydantic.model_validator(mode="before")
+        @classmethod
+        def renamed(cls, row):
+            return row | {"title": row["name"]} if isinstance(row, dict) and "name" in row else row
+
+    older = make_dataclass("Book", [("id", int), ("name", str, ""), ("copies", int, 0)])
+    db.table("books", older, key="id").put(older(1, "old", 3))
+    (books := db.table("books", Book, key="id")).load([{"id": 1, "title": "new"}])
+    assert books.get(1) == Book(id=1, title="new", copies=3)
+
+
+def test_a_log_of_new_rows_is_merged_too(users):
+    for n in range(10, 20):  # now the table expects new rows
+        users.load([{"id": n, "email": str(n)}])
+    users.load([{"id": 2, "email": "a", "credit": 1}, {"id": 2, "email": "b"}], last_wins=True)
+    assert (users.get(2).email, users.get(2).credit) == ("b", 1)
