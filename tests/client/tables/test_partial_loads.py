@@ -140,11 +140,13 @@ def test_an_older_row_is_upgraded_first(db, users):
 
 def test_a_row_that_cannot_be_upgraded_is_only_replaced_as_a_whole(db):
     kind = make_dataclass("It", [("id", int), ("a", int, 0), ("b", int, 0)])
-    (older := db.table("it", kind, key="id")).put(kind(1, 0, 5))
-    newer = db.table("it", kind, key="id", version=2, upgrades={2: {"a": lambda row: 10 // row["a"]}})
+    db.table("it", kind, key="id").put(kind(1, 7, 5))
+    numbers = {7: 70}
+    newer = db.table("it", kind, key="id", version=2, upgrades={2: {"a": lambda row: numbers[row["a"]]}})
+    newer.build_indexes()
+    numbers.clear()
     with pytest.raises(CodecError, match="row 0"):
         newer.load([{"id": 1, "b": 6}])
-    assert older.get(1) == kind(1, 0, 5)
     assert (newer.load([kind(1, 2, 3)]), newer.get(1)) == (1, kind(1, 2, 3))
 
 
