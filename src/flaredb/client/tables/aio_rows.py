@@ -22,8 +22,19 @@ from flaredb.client.tables.aio_definition import store_definition
 from flaredb.client.tables.aio_trial import Purpose, require_trial
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, defaults_of, encode_row, filled, shown_key, span
+from flaredb.client.tables.stored import (
+    Definition,
+    Room,
+    Row,
+    StoredIndex,
+    defaults_of,
+    encode_row,
+    filled,
+    shown_key,
+    span,
+)
 from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.client.views.joining import client_of
 
 Keys = list[bytes]
 
@@ -264,6 +275,7 @@ class Rows[R]:
         deletes: set[bytes] = set()
         released: set[tuple[bytes, bytes]] = set()
         claims: list[tuple[bytes, bytes, StoredIndex, bool]] = []
+        room = Room(client_of(self._txn).options.transaction_bytes_max)
         for key, change in self.changes.items():
             name, row = layout.rows + key, change.new
             if defaults and row and change.version is None:
@@ -272,7 +284,7 @@ class Rows[R]:
                 pairs = puts[change.ttl]
                 pairs[name] = encode_row(self.definition.version, row)
                 for index in indexes:
-                    for entry in layout.entries(index, key, row):
+                    for entry in layout.entries(index, key, row, room):
                         if index.unique:
                             claims.append((entry, key, index, False))
                         else:
@@ -285,11 +297,16 @@ class Rows[R]:
                 data := encode_row(change.version or self.definition.version, row)
             ) != change.data or not keeps_expiry:
                 puts[change.ttl][name] = data
+            kept: set[bytes] = set()  # they count for this row alone, whose delete must fit in a transaction
             for index in indexes:
-                old = set(layout.entries_if_any(index, key, change.old))
-                is_left_out = change.version is not None and not index.ready
-                new = set() if row is None or is_left_out else set(layout.entries(index, key, row))
+                is_left_out, taken_bytes = change.version is not None and not index.ready, room.taken_bytes
+                new = set() if row is None or is_left_out else set(layout.entries(index, key, row, room))
+                old = set(
+                    layout.entries_if_any(index, key, change.old, None if index.ready else Room(room.limit_bytes))
+                )
                 added = new - old if index.ready and keeps_expiry and not change.repairs else new
+                if room.taken_bytes > taken_bytes:
+                    kept |= new - added
                 if index.unique:
                     released.update((entry, key) for entry in old - new)
                     claims += [(entry, key, index, entry in old and not (index.ready or built)) for entry in added]
@@ -297,6 +314,7 @@ class Rows[R]:
                     deletes.update(old - new)
                     for entry in added:
                         puts[change.ttl][entry] = key
+            room.give_back(kept, key)
         if claims or released:
             for entry, holder in (await self._holders(released, claims)).items():
                 if holder is None:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from flaredb.client.core.errors import CodecError
+from flaredb.client.core.errors import CodecError, TransactionTooLargeError
 from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.core.txn.state.read_view import Changes
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Row, defaults_of, encode_row
+from flaredb.client.tables.stored import Room, Row, defaults_of, encode_row
 
 
-def guess_new(declared: Declaration[Any], given: dict[bytes, Row], pairs: Changes, ttl: Any) -> Guess | None:
+def guess_new(
+    declared: Declaration[Any], given: dict[bytes, Row], pairs: Changes, ttl: Any, room: Room
+) -> Guess | None:
     """The write that is right if the table has the assumed definition, and lacks these rows and their unique values.
 
     ``pairs``: the stored key and the JSON of each row. None: a row may be refused, or may change the definition.
@@ -27,13 +29,13 @@ def guess_new(declared: Declaration[Any], given: dict[bytes, Row], pairs: Change
             pairs = {layout.rows + key: encode_row(definition.version, row) for key, row in rows.items()}
         writes, values = dict(pairs), dict.fromkeys(pairs)
         for index in definition.indexes:
-            made = [(entry, key) for key, row in rows.items() for entry in layout.entries(index, key, row)]
+            made = [(entry, key) for key, row in rows.items() for entry in layout.entries(index, key, row, room)]
             writes |= (entries := dict(made))
             if index.unique:
                 if len(entries) < len(set(made)):
                     return None
                 values |= dict.fromkeys(entries)
-    except CodecError:
+    except CodecError, TransactionTooLargeError:
         return None
     new = list(given.values())
     has_none = any(row.get(column.name) is None for column in definition.key for row in new)

@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
-from itertools import product
 from operator import is_
 from typing import Any
 from uuid import UUID
@@ -19,7 +18,8 @@ import msgspec
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, TableError, UniqueError
+from flaredb.client.core.errors import CodecError, TableError, TransactionTooLargeError, UniqueError
+from flaredb.client.core.txn.state.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.table_keys import COMPLEMENT
 from flaredb.model.table_keys import shown_key as shown_key
 from flaredb.model.table_keys import values_of as values_of
@@ -47,6 +47,7 @@ TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, flo
 _OWN_PARTS = {"str": str, "int": int, "bool": bool}
 """A value of these types is the same in a row and in a key."""
 
+_NONE = pack_part(None)
 _VERSION = re.compile(rb"\[\s*(\d{1,20})\s*,")
 _UNVERSIONED = msgspec.json.Decoder(dict)
 _VERSIONED = msgspec.json.Decoder(tuple[int, Row])
@@ -277,6 +278,31 @@ class Job(Struct):
         return self.start >= self.end
 
 
+class Room:
+    """What one transaction can hold of the entries for ``Each``, which may be thousands of times their row's size."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self.taken_bytes = 0
+
+    def give_back(self, entries: set[bytes], key: bytes) -> None:
+        """Stop counting entries that are stored already."""
+        self.taken_bytes -= sum(map(len, entries)) + len(entries) * (len(key) + PAIR_OVERHEAD_BYTES)
+
+    def take(self, size_bytes: int, layout: Layout, key: bytes, field: str) -> None:
+        """Count entries before they are built. Errors: TransactionTooLargeError."""
+        self.taken_bytes += size_bytes
+        if self.taken_bytes > self.limit_bytes:
+            raise TransactionTooLargeError(
+                f"with the index entries for the field {field} of row {shown_key(key)} of table {layout.name!r}, "
+                "this write",
+                self.taken_bytes,
+                self.limit_bytes,
+                "client option transaction_bytes_max; write fewer rows or items, or index shorter fields with them",
+                key=layout.rows + key,
+            )
+
+
 class Layout:
     """The keys of one table. A primary key is packed, and without the prefix ``rows``."""
 
@@ -317,38 +343,50 @@ class Layout:
         """The version of the class that wrote a stored value, and its row. Errors: CodecError."""
         try:
             return _VERSIONED.decode(data) if data.startswith(b"[") else (1, _UNVERSIONED.decode(data))
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
     def json_of(self, key: bytes | None, data: bytes) -> bytes:
         """The row in a stored value that has a version, still as JSON. Errors: CodecError."""
         try:
             return bytes(_VERSIONED_JSON.decode(data)[1])
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
-    def entries(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
-        """The stored keys of a row's entries; their value is ``key``. Errors: CodecError."""
+    def entries(self, index: StoredIndex, key: bytes, row: Row, room: Room | None = None) -> list[bytes]:
+        """The stored keys of a row's entries; their value is ``key``. Errors: CodecError; those of ``room``."""
         try:
             entry, is_unique = _index_stem(self.stem, index.name, index.version), index.unique
             for column in index.columns:
                 if column.each:
-                    return self._entries_of_items(index, key, row)
+                    return self._entries_of_items(index, key, row, entry, room)
                 entry += column.packed(row)
                 is_unique = is_unique and row[column.name] is not None
             return [entry if is_unique else entry + key]
+        except TransactionTooLargeError:
+            raise
         except (TypeError, ValueError) as error:
             raise self.unfit(key, f"does not fit the index {index.name!r}: {error}") from None
 
-    def _entries_of_items(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
-        stem, found = self.entries_of(index), product(*[column.parts(row) for column in index.columns])
-        return [stem + pack(each) + (b"" if index.unique and None not in each else key) for each in found]
+    def _entries_of_items(
+        self, index: StoredIndex, key: bytes, row: Row, head: bytes, room: Room | None
+    ) -> list[bytes]:
+        """``head``: what the entries have before the item."""
+        at, listed = next((at, column) for at, column in enumerate(index.columns) if column.each)
+        tail = b"".join([column.packed(row) for column in index.columns[at + 1 :]])
+        items = dict.fromkeys(map(pack_part, listed.parts(row)))
+        is_unique = index.unique and all(row[column.name] is not None for column in index.columns)
+        end = tail if is_unique else tail + key
+        if room is not None:
+            size_bytes = len(items) * (len(head) + len(end) + len(key) + PAIR_OVERHEAD_BYTES) + sum(map(len, items))
+            room.take(size_bytes, self, key, listed.name)
+        return [head + item + (tail + key if item == _NONE else end) for item in items]
 
-    def entries_if_any(self, index: StoredIndex, key: bytes, row: Row | None) -> list[bytes]:
-        """Like entries, for a row that may be older than the index."""
+    def entries_if_any(self, index: StoredIndex, key: bytes, row: Row | None, room: Room | None = None) -> list[bytes]:
+        """Like entries, for a row that may be older than the index. It has none if they do not fit it or ``room``."""
         try:
-            return [] if row is None else self.entries(index, key, row)
-        except CodecError:
+            return [] if row is None else self.entries(index, key, row, room)
+        except CodecError, TransactionTooLargeError:
             return []
 
     def duplicate(self, index: StoredIndex, entry: bytes, holder: bytes, key: bytes) -> UniqueError:
