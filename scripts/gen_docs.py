@@ -311,8 +311,6 @@ All are subclasses of `ClientError`, and have these attributes:
 
 If the servers of a directory cannot start, `open` raises `ConnectionError`.
 
-`flaredb.errors.ConversionWarning` says that a value was written, but
-[its class converts a part of it](client.md#what-a-codec-refuses).
 A transaction with writes that is neither committed nor rolled back gives a `ResourceWarning` when Python frees it.
 
 ## What stores answer

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any, Literal, cast, overload
 
 import msgspec
 
 from flaredb.tuples import Key, pack, unpack
-from flaredb.values.formats import checker, decoder, encode_json, encode_msgpack_value
+from flaredb.values.checks import Checked
 
 Name = Literal["utf-8", "json", "msgpack"]
 
@@ -48,20 +47,19 @@ def text() -> Codec[str, str]:
 def json[V](kind: type[V] = cast(Any, object)) -> Codec[str, V]:
     """Keys are str; values are ``kind``, as JSON: a dataclass, a Pydantic model, list[int] ...; by default any JSON.
 
-    A value that does not fit ``kind`` is an error when it is written or read, and so is writing one that would lose
-    the data of a field. JSON has no infinity and no NaN. It stores a dict's integer keys as
-    text, so ``kind`` must declare them, as in dict[int, str].
+    A value that does not fit ``kind`` is an error when it is written or read, and so is writing one that would read
+    back with another meaning, such as a Decimal that ``kind`` does not declare. JSON has no infinity and no NaN. It
+    stores a dict's integer keys as text, so ``kind`` must declare them, as in dict[int, str].
     """
-    decode = decoder(msgspec.json, kind)
-    return _typed(kind, partial(encode_json, decode), decode)
+    return _typed(Checked(msgspec.json, kind))
 
 
 def msgpack[V](kind: type[V] = cast(Any, object)) -> Codec[str, V]:
-    """Like json, but as MessagePack: smaller, and it holds bytes, datetimes and integer keys without a ``kind``.
+    """Like json, but as MessagePack: smaller, and it holds bytes, datetimes in UTC and integer keys without a ``kind``.
 
-    An aware datetime reads back in UTC, so writing one with another offset gives a ConversionWarning.
+    A datetime keeps its offset where ``kind`` declares it.
     """
-    return _typed(kind, encode_msgpack_value, decoder(msgspec.msgpack, kind))
+    return _typed(Checked(msgspec.msgpack, kind))
 
 
 @overload
@@ -91,8 +89,8 @@ def codec_of(codec: Name | Codec[Any, Any]) -> Codec[Any, Any]:
     return named[codec]()
 
 
-def _typed(kind: Any, encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Codec[str, Any]:
-    return Codec(_encode_text, bytes.decode, encode, decode, None if kind in (object, Any) else checker(kind))
+def _typed(checked: Checked) -> Codec[str, Any]:
+    return Codec(_encode_text, bytes.decode, checked.encode, checked.decode, checked)
 
 
 def _encode_text(given: str) -> bytes:

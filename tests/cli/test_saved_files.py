@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.cli.kv import csv_rows
-from flaredb.cli.kv.exact_json import NESTING_MAX
 from flaredb.cli.kv.formats import BadLine, read_entries
+from flaredb.model.limits import NESTING_MAX
 from tests.cli.rig import run
 
 PAIRS = {b"rye": b"2,40", b"oat": "crème".encode()}

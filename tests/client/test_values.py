@@ -1,4 +1,4 @@
-"""Tables, views, queues and caches take the same values, and lose no data of what they accept."""
+"""Tables, views, queues and caches take the same values, and refuse those that would read back with another meaning."""
 
 import datetime
 import subprocess
@@ -184,34 +184,67 @@ def test_a_value_that_would_lose_data_is_refused(db, through, kind, value):
 
 @everywhere
 @pytest.mark.parametrize(
-    ("kind", "value", "read"),
+    ("kind", "value"),
     [
-        (list[int], (1, 2), [1, 2]),
-        (State, "open", State.OPEN),
-        (set[str], ["a", "b", "a"], {"a", "b"}),
-        (float, 2**53 + 1, 2.0**53),
-        (Deposit, Withdrawal(amount=1), Deposit(amount=1)),
-        (Deposit, {"amount": 1}, Deposit(amount=1)),
-        (dict[str, Any], {"price": Decimal("1.5")}, {"price": "1.5"}),
+        (State, "open"),
+        (set[str], ["a", "b", "a"]),
+        (float, 2**53 + 1),
+        (UUID, str(UUID(int=1))),
+        (Deposit, Withdrawal(amount=1)),
+        (Deposit, {"amount": 1}),
+        (Any, Decimal("1.5")),
+        (Any, Deposit(amount=1)),
     ],
 )
-def test_a_value_that_only_changes_its_type_is_written_with_a_warning(db, through, kind, value, read):
-    with pytest.warns(flaredb.ConversionWarning, match="in place of") as caught:
-        assert through(db, kind, value) == read
-    assert caught[0].filename == __file__
+@pytest.mark.parametrize("hooks", [{}, {"__post_init__": lambda _self: None}])
+def test_a_value_that_would_change_its_type_is_refused_by_the_name_of_its_field(db, through, kind, value, hooks):
+    item = make_dataclass("Item", [("price", kind)], namespace=hooks)
+    with pytest.raises(flaredb.CodecError, match=r"\['a'\]\[0\]\.price \(\w+ in place of \w+\): declare"):
+        through(db, dict[str, list[item]], {"empty": [], "a": [item(value)]})
+    assert db.count() == 0
 
 
-@pytest.mark.parametrize("wrap", [lambda at: at, lambda at: {at: 1}, lambda at: [NOON] * 200 + [{"a": {at}}], Line])
-def test_messagepack_warns_of_an_offset_and_keeps_its_bytes(db, wrap):
-    local, view = NOON.astimezone(datetime.timezone(datetime.timedelta(hours=2))), db.view("view/", "msgpack")
-    view["utc"] = wrap(NOON)
-    for write in (lambda it: view.put("local", it), Queue(db, b"jobs/", codec="msgpack").put):
-        with pytest.warns(flaredb.ConversionWarning, match="back in UTC") as caught:
-            write(wrap(local))
-        assert caught[0].filename == __file__
-    assert db[b"view/local"] == db[b"view/utc"]
-    view["model"] = Box(item=local)
-    assert view["model"] == {"item": "2026-01-05T14:00:00+02:00"}
+@pytest.mark.parametrize("through", [through_table, through_view])
+@pytest.mark.parametrize("part", [object(), float("nan"), {1: 2}])
+def test_a_part_that_json_cannot_hold_is_named(db, through, part):
+    with pytest.raises((TypeError, ValueError), match=r"\['parts'\]\[1\]"):
+        through(db, Any, {"name": "a", "parts": [0, part]})
+
+
+@pytest.mark.parametrize(
+    ("kind", "wrap"),
+    [
+        (datetime.datetime, lambda at: at),
+        (dict[datetime.datetime, set[datetime.datetime]], lambda at: {at: {at}}),
+        (list[datetime.datetime], lambda at: [NOON] * 500 + [at]),
+        (tuple[datetime.datetime, Any], lambda at: (at, [NOON, b"a"])),
+    ],
+)
+def test_messagepack_keeps_the_offset_of_a_declared_datetime(db, kind, wrap):
+    local = NOON.astimezone(datetime.timezone(datetime.timedelta(hours=2)))
+    view = db.view("view/", codecs.msgpack(kind))
+    view["utc"], view["local"] = wrap(NOON), wrap(local)
+    assert repr(view["local"]) == repr(msgspec.msgpack.decode(db[b"view/local"], type=kind)) == repr(wrap(local))
+    assert db[b"view/utc"] == msgspec.msgpack.encode(wrap(NOON))
+    with pytest.raises(flaredb.CodecError, match=r"str in place of datetime.*in UTC"):
+        db.view("view/", "msgpack")["local"] = {"at": local}
+
+
+@everywhere
+def test_a_validator_that_changes_its_value_at_each_read_is_refused(db, through):
+    kind = model(password=Annotated[str, pydantic.AfterValidator(lambda text: f"hash of {text}")])
+    with pytest.raises(flaredb.CodecError, match="password, because its class changes that at each read") as raised:
+        through(db, kind, kind(password="secret"))
+    assert ("secret" in str(raised.value), db.count()) == (False, 0)
+
+
+@everywhere
+def test_a_model_may_normalise_a_value_and_hold_the_values_of_enums(db, through):
+    class User(pydantic.BaseModel, use_enum_values=True):
+        email: Annotated[str, pydantic.AfterValidator(str.lower)]
+        state: State = State.OPEN
+
+    assert vars(through(db, User, User.model_construct(email="A@B"))) == {"email": "a@b", "state": "open"}
 
 
 @everywhere
@@ -222,7 +255,7 @@ def test_nanoseconds_are_not_dropped_in_silence(db, through):
         def __eq__(self, other):
             return False
 
-    with pytest.warns(flaredb.ConversionWarning):
+    with pytest.raises(flaredb.CodecError, match="another value"):
         through(db, datetime.datetime, Precise(2026, 1, 5))
 
 
@@ -341,26 +374,36 @@ def test_a_row_is_refused_that_its_class_cannot_read_with_the_default_of_an_inde
     "base", [make_dataclass("Base", [("n", int)]), msgspec.defstruct("Base", [("n", int)]), model(n=int)]
 )
 @everywhere
-def test_a_subclass_without_further_fields_is_written_with_a_warning(db, through, base):
+def test_a_subclass_without_further_fields_is_refused(db, through, base):
     class Described(base):
         def describe(self):
             return str(self.n)
 
-    with pytest.warns(flaredb.ConversionWarning, match="in place of Described"):
-        assert through(db, base, Described(n=1)) == base(n=1)
+    with pytest.raises(flaredb.CodecError, match="in place of Described"):
+        through(db, base, Described(n=1))
 
 
 @everywhere
-def test_a_field_that_its_class_always_computes_anew_is_written_with_a_warning(db, through):
-    with pytest.warns(flaredb.ConversionWarning, match="another value of .*token"):
+def test_a_field_that_its_class_always_computes_anew_is_refused(db, through):
+    with pytest.raises(flaredb.CodecError, match=r"another value of .*token"):
         through(db, Invitation, Invitation())
+
+
+@pytest.mark.parametrize("make", [lambda: make_dataclass("Base", [("n", int)]), lambda: model(n=int)])
+@everywhere
+def test_the_eq_of_a_subclass_hides_nothing(db, through, make):
+    base = make()
+    through(db, base, base(n=1))
+    lenient = type("Lenient", (base,), {"__eq__": lambda self, other: self.n == other.n, "__module__": __name__})
+    with pytest.raises(flaredb.CodecError, match="in place of Lenient"):
+        through(db, base, lenient(n=1))
 
 
 def test_a_loss_is_found_at_the_end_of_a_long_value(db):
     with pytest.raises(flaredb.CodecError, match="another value of percent"):
         through_view(db, list[Line], [*map(Line, range(500)), Reduced(1, 2)])
-    with pytest.warns(flaredb.ConversionWarning):
-        through_view(db, dict[str, list[int]], {str(number): (1,) for number in range(500)})
+    with pytest.raises(flaredb.CodecError, match=r"another value of \[500\]\['price'\]"):
+        through_view(db, Any, [{"price": 1}] * 500 + [{"price": Decimal(1)}])
 
 
 @pytest.mark.parametrize("through", [through_table, through_view, through_queue])

@@ -71,6 +71,8 @@ def differ(plain: Any, longer: Any, read: Read, kind: str) -> bool:
 
 def has_more(old: Any, seen: Any) -> bool:
     """True if ``old`` has a field, at any depth, that ``seen`` lacks."""
+    if old == seen:  # this needs no Python frames, however deep a stored value is
+        return False
     if isinstance(old, dict) and isinstance(seen, dict):
         return any(name not in seen or has_more(value, seen[name]) for name, value in old.items())
     return (

@@ -19,6 +19,7 @@ from flaredb.client.directory.naming import path_of
 from flaredb.client.views import aio_view, sync_view
 from flaredb.integrations import typed_json
 from flaredb.integrations.session_ids import without_ids
+from flaredb.values.nesting import is_deep_json
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
@@ -193,13 +194,14 @@ class SessionMiddleware:
         token = self._token_of(scope)
         stored = await self._read(token) if token else None
         session = Session(stored or {})
-        before = typed_json.dumps(stored or {})
+        before = typed_json.dumps(stored or {}, is_stored=True)
+        was_deep = is_deep_json(before)  # a stored session stays usable
         scope["session"] = session
 
         async def send_with_cookie(message: Message) -> None:
             if message["type"] == "http.response.start":
                 was_accessed = session.accessed
-                after = typed_json.dumps(dict(scope["session"] or {}))
+                after = typed_json.dumps(dict(scope["session"] or {}), is_stored=was_deep)
                 headers = [*message.get("headers", ())]
                 if was_accessed or after != before:
                     _vary_by_cookie(headers)

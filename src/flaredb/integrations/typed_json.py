@@ -19,6 +19,9 @@ from enum import Enum
 from functools import partial
 from typing import Any
 
+from flaredb.values.changes import name_unfit_part
+from flaredb.values.nesting import check_nesting, is_deep_json
+
 Shape = list[Any] | None
 
 VERSION = b"\x01"
@@ -37,10 +40,17 @@ class UnknownType(ValueError):
     """This process cannot rebuild a value: it has not loaded its class, or the class has changed."""
 
 
-def dumps(value: Any) -> bytes:
-    """Errors: TypeError for a value that would not come back as it is."""
-    data = json.dumps(value, separators=(",", ":")).encode()
-    shape = _shape(value)
+def dumps(value: Any, is_stored: bool = False) -> bytes:
+    """Errors: TypeError for a part that would not come back as it is; ValueError for a new value that is too deep."""
+    try:
+        data = json.dumps(value, separators=(",", ":")).encode()
+        if not is_stored and is_deep_json(data):
+            check_nesting(value)
+        shape = _shape(value)
+    except (TypeError, RecursionError) as error:
+        check_nesting(value)
+        name_unfit_part(error, value, lambda part: (json.dumps(part), _shape(part)))
+        raise
     if shape is None:
         return data
     trailer = VERSION + zlib.compress(json.dumps(shape).encode())

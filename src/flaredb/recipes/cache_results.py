@@ -14,19 +14,21 @@ from typing import Any
 import msgspec
 
 from flaredb.numpy_scalars import python_scalar
-from flaredb.values.comparing import LEAVES, Difference, field_names, is_equal, zone_of
-from flaredb.values.formats import TIMES, to_builtin
+from flaredb.values.comparing import LEAVES, Difference, class_of, field_names, is_equal, zone_of
+from flaredb.values.formats import TIMES, to_builtin, with_offsets
+from flaredb.values.nesting import check_nesting
 
 _PLAIN = LEAVES - {datetime}
 
 
 def encode_result[R](made: R, decode: Callable[[bytes], R]) -> tuple[bytes, R]:
     """The bytes of a result, and what they read back as. Errors: TypeError, ValueError."""
+    check_nesting(made)
     data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
     if (change := _first_change(made, result := decode(data))) is None:
         return data, result
     kept = [bytes, bytearray, memoryview, TIMES[0]]
-    data = msgspec.msgpack.encode(_with_offsets(msgspec.to_builtins(made, builtin_types=kept, enc_hook=to_builtin)))
+    data = msgspec.msgpack.encode(with_offsets(msgspec.to_builtins(made, builtin_types=kept, enc_hook=to_builtin)))
     with suppress(ValueError):
         if (other := _first_change(made, result := decode(data))) is None:
             return data, result
@@ -34,15 +36,6 @@ def encode_result[R](made: R, decode: Callable[[bytes], R]) -> tuple[bytes, R]:
     is_zone = isinstance(change.read, datetime | time)
     advice = "return it in UTC, or declare it and give it a fixed offset" if is_zone else "return it in that form"
     raise ValueError(f"{change}: {advice}" + ", or declare its type in the return annotation" * (not is_zone))
-
-
-def _with_offsets(plain: Any) -> Any:
-    """MessagePack's timestamps lack the offset. Text has it, and a declared datetime is read from that too."""
-    if isinstance(plain, dict):
-        return dict(zip(map(_with_offsets, plain), map(_with_offsets, plain.values()), strict=True))
-    if isinstance(plain, list | tuple):
-        return tuple(map(_with_offsets, plain))
-    return msgspec.to_builtins(plain) if isinstance(plain, TIMES[0]) and plain.utcoffset() else plain
 
 
 def _first_change(given: Any, read: Any, outer: tuple[int, ...] = ()) -> Difference | None:
@@ -74,11 +67,6 @@ def _first_change(given: Any, read: Any, outer: tuple[int, ...] = ()) -> Differe
         if found := _first_change(part, other, outer):
             return found._replace(path=step.format(name) + found.path)
     return None if is_same else Difference("", given, read)
-
-
-def class_of(record: Any) -> Any:
-    """Pydantic's Box[int] is a Box."""
-    return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
 
 
 def _attribute_names(record: Any) -> list[str]:

@@ -25,22 +25,24 @@ class DeclaredType:
 
     def __init__(self, kind: Any) -> None:
         self._model: Model | None = None
-        self._root: Any = inspect.AnyType()
+        self.root: Any = inspect.AnyType()
         try:
-            self._root = inspect.type_info(kind)
+            self.root = inspect.type_info(kind)
         except TypeError:  # a union of models
             self._model = Model(kind)
-        self._types = list(_within(self._root, set()))
-        self._with_records = {id(info) for info in self._types if any(map(_is_record, _within(info, set())))}
+        self.types = list(_within(self.root, set()))
+        self.is_known = self._model is None
+        """False for a type that only Pydantic understands."""
+        self._with_records = {id(info) for info in self.types if any(map(_is_record, _within(info, set())))}
         self._nested = {
             id(info): [(at, each) for at, each in enumerate(info.fields) if id(each.type) in self._with_records]
-            for info in self._types
+            for info in self.types
             if isinstance(info, _RECORDS)
         }
-        self._flat_class = self._root.cls if self._nested.get(id(self._root)) == [] else None
+        self._flat_class = self.root.cls if self._nested.get(id(self.root)) == [] else None
         self._private = {  # msgspec does not encode these fields of attrs
             each.name
-            for info in self._types
+            for info in self.types
             for each in getattr(getattr(info, "cls", None), "__attrs_attrs__", ())
             if each.init and each.name.startswith("_")
         }
@@ -58,7 +60,7 @@ class DeclaredType:
             return
         if self._model is not None:
             self._model.read_back(value, encode(value))
-        for info, values, path in self._records(self._root, [value], ""):
+        for info, values, path in self._records(self.root, [value], ""):
             if isinstance(info, inspect.TypedDictType):
                 _check_names(info, _only(values, dict), path)
             elif kinds := set(filter(field_names, set(map(type, values)) - {info.cls})):
@@ -71,9 +73,17 @@ class DeclaredType:
                     _check_names(info, [fields_of(each) or {} for each in _only(values, wider)], path)
 
     @cached_property
+    def may_nest(self) -> bool:
+        """True if the type sets no bound on the nesting of its values."""
+        inner = ((info, each) for info in self.types for part in _parts(info) for each in _within(part, set()))
+        return any(isinstance(info, inspect.AnyType | inspect.CustomType) for info in self.types) or any(
+            info is each for info, each in inner
+        )
+
+    @cached_property
     def renamed(self) -> list[inspect.Field]:
         """The fields that have a second name, under which they may have been stored."""
-        return [field for info in self._types for field in _renamed(info)]
+        return [field for info in self.types for field in _renamed(info)]
 
     def reading_own_names(self, protocol: Any, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
         """``decode``, which also finds a value that was stored before its field got another name."""
@@ -83,7 +93,7 @@ class DeclaredType:
 
         def translated(data: bytes) -> Any:
             plain, is_changed = protocol.decode(data), False
-            for info, values, _ in self._records(self._root, [plain], ""):
+            for info, values, _ in self._records(self.root, [plain], ""):
                 for field in _renamed(info):
                     for value in _only(values, dict):
                         if field.name in value and field.encode_name not in value:

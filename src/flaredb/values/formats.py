@@ -14,9 +14,9 @@ from typing import Any, get_args
 import msgspec
 
 from flaredb.numpy_scalars import python_scalar
-from flaredb.values.comparing import field_names, warn_if_converted
+from flaredb.values.changes import changes
+from flaredb.values.comparing import field_names
 from flaredb.values.declared import declared_type
-from flaredb.values.errors import ConversionWarning, warn_caller
 from flaredb.values.models import Model, is_model, model_of
 
 TIMES: tuple[Any, ...] = tuple(
@@ -27,7 +27,7 @@ TIMES: tuple[Any, ...] = tuple(
 _FINITE = JSONEncoder(allow_nan=False, skipkeys=True, check_circular=False, default=bool)
 """Raises ValueError for infinity and NaN, at any depth."""
 
-_TIMESTAMP = re.compile(rb"\xd6\xff|\xd7\xff|\xc7\x0c\xff")
+_TIMESTAMPS = (b"\xd6\xff", b"\xd7\xff", b"\xc7\x0c\xff")
 """How MessagePack begins an aware datetime, which it stores without its offset."""
 
 _OFFSET = re.compile(rb'[+-]\d\d:[\d:.]+"')
@@ -66,24 +66,12 @@ def decoder(protocol: Any, kind: Any) -> Callable[[bytes], Any]:
             Any if kind is object else kind, dec_hook=_from_builtin
         ).decode
     except TypeError:
-        if not has_model(kind):
+        if not _has_model(kind):
             raise
         model = Model(kind)  # only Pydantic knows how to choose from a union of its models
         return lambda data: model.decode(msgspec.json.encode(protocol.decode(data)))
     declared = declared_type(kind)
     return declared.reading_own_names(protocol, decode) if declared.renamed else decode
-
-
-def checker(kind: Any, warns: bool = True) -> Callable[[Any, Any], None]:
-    """What compares a value with what it reads back as. It raises ChangedError for a loss, and warns of the rest."""
-    check_fields, encode = declared_type(kind).check_fields, msgspec.json.Encoder(enc_hook=to_builtin).encode
-
-    def check(given: Any, read: Any) -> None:
-        check_fields(given, read, encode)
-        if warns:
-            warn_if_converted(given, read)
-
-    return check
 
 
 def encode_json(decode: Callable[[bytes], Any] | None, given: Any) -> bytes:
@@ -95,11 +83,12 @@ def encode_json(decode: Callable[[bytes], Any] | None, given: Any) -> bytes:
     if not data:
         data = msgspec.json.encode(_ordered(given), enc_hook=to_builtin)
         with suppress(msgspec.ValidationError):  # the view reports that
-            if decode and _count_number_keys(_plain(decode(data))) < _count_number_keys(_plain(given)):
-                raise TypeError(
-                    "JSON would give the number keys of a dict back as text: declare them in the codec's type, as in "
-                    "codecs.json(dict[int, str]), or use msgpack"
-                )
+            for change in changes(given, decode(data)) if decode else ():
+                if _has_keys(change.given, int | float) and _has_keys(change.read, str):
+                    raise TypeError(
+                        f"JSON would give the number keys of {change.path.removeprefix('.') or 'a dict'} back as text: "
+                        "declare them in the codec's type, as in codecs.json(dict[int, str]), or use msgpack"
+                    )
     if b"null" in data:  # which is also what msgspec writes for a float that is not finite
         try:
             _FINITE.encode(_plain(given))
@@ -116,13 +105,29 @@ def encode_msgpack(given: Any) -> bytes:
         return msgspec.msgpack.encode(_ordered(given), enc_hook=to_builtin)
 
 
-def encode_msgpack_value(given: Any) -> bytes:
-    """``encode_msgpack``, with a warning if a time loses its offset. As text, equal times would get unequal bytes."""
+def encode_msgpack_value(is_untyped: bool, given: Any) -> bytes:
+    """``encode_msgpack``, but a datetime with an offset is text, which a declared datetime reads back with it.
+
+    ``is_untyped``: some parts have no declared type, so the other datetimes must stay timestamps.
+    """
     data = encode_msgpack(given)
-    if _TIMESTAMP.search(data) and _may_have_offset(given) and _has_offset(given):
-        text = f"this {type(given).__name__} is written, but MessagePack reads its times back in UTC"
-        warn_caller(f"{text}: convert them to UTC first, or keep their offsets with codecs.json", ConversionWarning)
-    return data
+    if not any(map(data.__contains__, _TIMESTAMPS)) or not _may_have_offset(given) or not _has_offset(given):
+        return data
+    kept = [bytes, bytearray, memoryview, *TIMES[:is_untyped]]
+    try:
+        plain = msgspec.to_builtins(given, builtin_types=kept, enc_hook=to_builtin, order="deterministic")
+    except TypeError:
+        plain = msgspec.to_builtins(_ordered(given), builtin_types=kept, enc_hook=to_builtin)
+    return msgspec.msgpack.encode(with_offsets(plain) if is_untyped else plain)
+
+
+def with_offsets(plain: Any) -> Any:
+    """Dicts and lists, with text for each datetime that has an offset. A declared datetime is read from that too."""
+    if isinstance(plain, dict):
+        return dict(map(with_offsets, plain.items()))
+    if isinstance(plain, list | tuple):
+        return tuple(map(with_offsets, plain))
+    return msgspec.to_builtins(plain) if isinstance(plain, TIMES[0]) and plain.utcoffset() else plain
 
 
 def _may_have_offset(given: Any) -> bool:
@@ -156,9 +161,9 @@ def _time_as(kind: Any, value: Any) -> Any:
     return kind(*day, value.hour, value.minute, value.second, value.microsecond, value.tzinfo, fold=value.fold)
 
 
-def has_model(kind: Any) -> bool:
+def _has_model(kind: Any) -> bool:
     """True if an annotation names a model of Pydantic."""
-    return is_model(kind) or any(map(has_model, get_args(kind)))
+    return is_model(kind) or any(map(_has_model, get_args(kind)))
 
 
 def _plain(given: Any) -> Any:
@@ -169,10 +174,8 @@ def _scalar_or_text(value: Any) -> Any:
     return repr(value) if (scalar := python_scalar(value)) is value else scalar
 
 
-def _count_number_keys(plain: Any) -> int:
-    if isinstance(plain, dict):
-        return sum(isinstance(key, int | float) + _count_number_keys(value) for key, value in plain.items())
-    return sum(map(_count_number_keys, plain)) if isinstance(plain, list | tuple) else 0
+def _has_keys(value: Any, kind: Any) -> bool:
+    return isinstance(value, dict) and any(isinstance(key, kind) for key in value)
 
 
 def _ordered(given: Any) -> Any:

@@ -12,8 +12,10 @@ import msgspec
 from msgspec import UNSET
 
 from flaredb.values.aliases import AliasReader, nodes, unwrapped, validator_of
-from flaredb.values.comparing import COLLECTIONS, LEAVES, differences, fields_of, is_equal
+from flaredb.values.changes import changes, compare_fields
+from flaredb.values.comparing import COLLECTIONS, LEAVES, differences, field_names, fields_of, is_equal
 from flaredb.values.errors import loss_at
+from flaredb.values.nesting import check_nesting, is_deep_json
 
 
 class Model:
@@ -32,13 +34,20 @@ class Model:
 
     def checked(self, value: Any) -> tuple[Any, Any]:
         """``plain``, and what it reads back as. Errors: as read_back."""
-        plain, read = self.read_back(value, self._dump(value))
+        try:
+            data = self._dump(value)
+        except ValueError, RecursionError:  # Pydantic takes deep nesting for a cycle
+            check_nesting(value)
+            raise
+        if is_deep_json(data):
+            check_nesting(value)
+        plain, read = self.read_back(value, data)
         return self._sorted(value, plain), read
 
     def read_back(self, value: Any, data: bytes, path: str = "") -> tuple[Any, Any]:
         """A value's JSON, decoded plainly and as this type. Errors: ValueError; ChangedError if data would be lost."""
         plain, read = msgspec.json.decode(data), self.decode(data)
-        if (lost := self._lost(value, read, plain)) is not None:
+        if changes(value, read, self.trusts_eq) and (lost := self._lost(value, read, plain)) is not None:
             raise loss_at(path + lost)
         return plain, read
 
@@ -118,6 +127,16 @@ class Model:
             if not any(differences(value, self._validator(name).validate_json(msgspec.json.encode(plain)))):
                 return plain
         return UNSET
+
+    @property
+    def trusts_eq(self) -> bool:
+        """True if the == of its values compares all their fields."""
+        return compare_fields(self.classes)
+
+    @cached_property
+    def classes(self) -> list[Any]:
+        """Of the records in its values."""
+        return [kind for kind in self._in_schema("cls") if field_names(kind) is not None]
 
     @cached_property
     def has_serializers(self) -> bool:

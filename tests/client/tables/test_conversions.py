@@ -1,15 +1,14 @@
-"""What a class converts or computes is stored as the class reads it, at a cost that does not follow its size."""
+"""What a class computes is stored as the class reads it, at a cost that does not follow its size."""
 
 import sys
 from dataclasses import dataclass, field, make_dataclass
-from datetime import date
 from typing import Annotated, Any, TypedDict
 
 import msgspec
 import pytest
 
 from flaredb import codecs
-from flaredb.errors import ConversionWarning
+from flaredb.errors import CodecError
 from flaredb.tuples import pack
 
 pydantic = pytest.importorskip("pydantic")
@@ -44,9 +43,8 @@ def stored(db):
 )
 def test_a_computed_field_is_stored_and_indexed_as_it_is_read(db, kind):
     orders, order = db.table("things", kind, key="id", indexes={"total": "total"}), kind(id=1, amounts={1: 5})
-    order.amounts |= {"2": 7, 3: 0}
-    with pytest.warns(ConversionWarning, match="another value of amounts"):
-        orders.put(order)
+    order.amounts |= {2: 7, 3: 0}
+    orders.put(order)
     assert stored(db) == {"id": 1, "amounts": {"1": 5, "2": 7}, "total": 12}
     assert orders.index("total").count(12) == 1
 
@@ -55,12 +53,11 @@ def test_a_computed_field_may_have_a_serializer(db):
     kind = pydantic.create_model("Shown", __base__=Order, total=(Annotated[int, pydantic.PlainSerializer(str)], 0))
     order = kind(id=1, amounts={})
     order.amounts[1] = 5
-    with pytest.warns(ConversionWarning):
-        db.table("things", kind, key="id").put(order)
+    db.table("things", kind, key="id").put(order)
     assert stored(db)["total"] == "5"
 
 
-def test_a_conversion_that_every_read_repeats_is_not_stored(db):
+def test_a_row_that_every_read_changes_is_not_written_but_can_be_deleted(db):
     @dataclass
     class Visited:
         id: int
@@ -69,9 +66,12 @@ def test_a_conversion_that_every_read_repeats_is_not_stored(db):
         def __post_init__(self):
             self.loads += 1
 
-    with pytest.warns(ConversionWarning):
-        db.table("things", Visited, key="id").put(Visited(1))
-    assert stored(db)["loads"] == 1
+    db[pack(("table", "things", "row", 1))] = b'{"id":1,"loads":1}'
+    things = db.table("things", Visited, key="id")
+    for write in (lambda: things.put(Visited(1)), lambda: things.update(1, lambda same: same)):
+        with pytest.raises(CodecError, match="loads, because its class changes that at each read"):
+            write()
+    assert (things.get(1).loads, things.delete(1)) == (2, True)
 
 
 class Entry(TypedDict):
@@ -81,12 +81,11 @@ class Entry(TypedDict):
 Item = msgspec.defstruct("Item", [("entry", Entry)])
 
 
-@pytest.mark.filterwarnings("ignore::flaredb.errors.ConversionWarning")
 @pytest.mark.parametrize(
     ("kind", "item"),
     [
         (dict[str, Any], {"a": {"b": [1]}}),
-        (Any, {"a": date.min}),
+        (Any, {"a": (1,)}),
         (Entry, {"tags": ("a",)}),
         (Item, Item({"tags": []})),
     ],
@@ -106,24 +105,15 @@ def test_the_check_of_a_write_calls_no_function_for_each_item(kind, item):
     assert calls([item] * 2000) < 1000
 
 
-def test_a_dict_in_place_of_a_class_keeps_the_keys_that_the_class_does_not_read(db):
-    kind = make_dataclass("Whole", [("id", int), ("part", make_dataclass("Part", [("a", int)]))])
-    with pytest.warns(ConversionWarning, match="Part in place of dict"):
-        db.table("things", kind, key="id").put(kind(1, {"a": 1, "b": 2}))
-    assert stored(db)["part"] == {"a": 1, "b": 2}
-
-
 def test_a_validator_may_sort_items_of_different_classes(db):
     first, second = pydantic.create_model("A", a=(int, ...)), pydantic.create_model("B", b=(int, ...))
     items = Annotated[list[first | second], pydantic.AfterValidator(lambda given: sorted(given, key=repr))]
     kind = pydantic.create_model("Sorted", id=(int, 1), items=(items, ...))
-    with pytest.warns(ConversionWarning):
-        db.table("things", kind, key="id").put(kind.model_construct(items=[second(b=2), first(a=1)]))
+    db.table("things", kind, key="id").put(kind.model_construct(items=[second(b=2), first(a=1)]))
     assert stored(db)["items"] == [{"a": 1}, {"b": 2}]
 
 
-@pytest.mark.parametrize("loads", [[], ["loaded"]])
-@pytest.mark.parametrize("compare", [True, False])
+@pytest.mark.parametrize(("compare", "loads"), [(True, []), (False, []), (False, ["loaded"])])
 def test_a_value_that_the_class_moves_to_another_field_is_kept(db, compare, loads):
     @dataclass
     class Logged:
@@ -136,6 +126,5 @@ def test_a_value_that_the_class_moves_to_another_field_is_kept(db, compare, load
 
     table, record = db.table("things", Logged, key="id"), Logged(1)
     record.pending.append("paid")
-    with pytest.warns(ConversionWarning):
-        table.put(record)
+    table.put(record)
     assert table.get(1).log.count("paid") == 1

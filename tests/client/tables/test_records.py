@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 
 import flaredb
 from flaredb.client.tables.stored import Column, values_of
-from flaredb.errors import CodecError, ConversionWarning, UniqueError
+from flaredb.errors import CodecError, UniqueError
 from flaredb.tuples import pack
 
 NOON = datetime(2026, 1, 5, 12, tzinfo=UTC)
@@ -176,8 +176,7 @@ def test_a_record_is_refused_that_would_be_read_with_another_key_or_indexed_valu
     things = db.table("things", kind, key="id", indexes={"times": flaredb.Each("times")})
     with pytest.raises(CodecError, match="another value of times"):  # JSON has no seconds in an offset
         things.put(kind(UUID(int=1), [NOON.replace(tzinfo=timezone(timedelta(minutes=19, seconds=32)))]))
-    with pytest.warns(ConversionWarning, match="UUID in place of str"):
-        things.put(kind(str(UUID(int=1)), (NOON,)))
+    things.put(kind(UUID(int=1), (NOON,)))
     assert things.get(UUID(int=1)) == kind(UUID(int=1), [NOON])
 
 

@@ -6,7 +6,6 @@ import secrets
 import time
 from contextlib import ExitStack
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Annotated
 
 import msgspec
@@ -71,11 +70,10 @@ def test_what_could_not_be_read_back_is_refused(place, codec, key, value):
     assert not list(raw.scan())
 
 
-def test_what_json_merely_converts_is_written():
-    value = [None, "null", (1.5,), b"\xff", datetime(2030, 1, 1, tzinfo=UTC), msgspec.Raw(b"7"), 10**30]
+def test_what_json_holds_is_written():
     view = MemoryClient().view("", "json")
-    view.put("k", value)
-    assert view.get("k") == [None, "null", [1.5], "/w==", "2030-01-01T00:00:00Z", 7, 10**30]
+    view.put("k", [None, "null", (1.5,), 10**30])
+    assert view.get("k") == [None, "null", [1.5], 10**30]
 
 
 def test_counters_and_appends_stay_within_what_the_codec_reads(place):

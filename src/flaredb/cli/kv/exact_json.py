@@ -9,9 +9,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from flaredb.cli.cells import CONTROL
-from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX
+from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX, NESTING_MAX
 
-NESTING_MAX = 200
 _TOO_DEEP = f"arrays and objects are nested more than {NESTING_MAX} deep"
 
 STRUCTURE_BYTES_MAX = ENTRY_SIZE_BYTES_MAX + ENTRY_ROOM_BYTES

@@ -7,26 +7,22 @@ from contextlib import suppress
 from dataclasses import dataclass, is_dataclass
 from difflib import get_close_matches
 from enum import Flag
-from functools import cached_property
-from operator import attrgetter
 from typing import Any
 from uuid import UUID
 
 import msgspec
 from msgspec import NODEFAULT, UNSET, inspect
 
-from flaredb import codecs
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import TYPES, Column, Defaults, Field, Row, filled
-from flaredb.client.unknown_fields import differ, has_more, keeping_unknown
+from flaredb.client.unknown_fields import differ, keeping_unknown
 from flaredb.numpy_scalars import python_scalar
 from flaredb.tuples import pack
-from flaredb.values.comparing import conversions, warn_of
-from flaredb.values.declared import declared_type
-from flaredb.values.formats import encode_json, real_time, time_base, to_builtin
+from flaredb.values.changes import changes
+from flaredb.values.checks import Checked, settled
+from flaredb.values.formats import real_time, time_base, to_builtin
 from flaredb.values.models import is_model, model_of
 
-_ENCODE = msgspec.json.Encoder(enc_hook=to_builtin).encode
 _COLLECTIONS = (list, tuple, set, frozenset, dict)
 _SAMPLES: dict[str, tuple[Any, Any]] = {
     **dict.fromkeys(("str", "utf8", "bytes"), ("abcd", "efgh")),
@@ -83,9 +79,8 @@ class RecordType[R]:
             each.name: _Field(each.encode_name, each.type, each.default, each.default_factory) for each in info.fields
         }
         self._stored_names = {each.encode_name for each in info.fields}
-        self._codec = codecs.json(kind)
-        self.decode = self._codec.decode_value
-        self._declared = declared_type(kind)
+        self._checked = Checked(msgspec.json, kind)
+        self.decode = self._checked.decode
         self._columns: dict[str, Column] = {}
         self.explicit = {}
 
@@ -94,77 +89,29 @@ class RecordType[R]:
         return msgspec.json.encode(self.row(record))
 
     def row(self, record: R) -> Row:
-        """The row of a record, as its class reads it. Errors: TypeError; CodecError if data would be lost."""
+        """The row of a record, as its class reads it. Errors: TypeError; CodecError if its meaning would change."""
         if not isinstance(record, self.kind):
             raise TypeError(f"this table takes records of {self.kind.__name__}, not {type(record).__name__}")
         try:
             row, read = self._read_back(record)
-            if not self._has_serializers and self._are_equal(record, read):
-                return row
-            found = conversions(record, read)
-            columns = [name for name in self._columns if getattr(record, name, UNSET) != getattr(read, name, UNSET)]
-            self._check_columns(record, self._columns if self._has_serializers else columns, row)
-            if found or columns:
-                row = self._as_read(read, self._fields.keys() & {*found, *columns}, row)
-                self._check_columns(read, columns, row)
+            if read is not record:
+                row = self._row(read)
+                self._check_columns(self.decode(msgspec.json.encode(row)), row)
+            elif self._has_serializers:
+                self._check_columns(record, row)
         except (ValueError, msgspec.DecodeError) as error:
             raise CodecError(
                 f"this {type(record).__name__} could not be read back, so it was not written: {error}"
             ) from error
-        if found:
-            warn_of(record, found)
         return row
 
     def _read_back(self, record: R) -> tuple[Row, R]:
-        """The row of a record as it is, and what the class makes of that. Errors: ValueError."""
-        read = self.decode(data := self._codec.encode_value(record))
-        self._declared.check_fields(record, read, _ENCODE)
-        return self._completed(record, data), read
-
-    @cached_property
-    def _class_and_values(self) -> Callable[[R], tuple[Any, ...]]:
-        return attrgetter("__class__", *self._fields)
-
-    def _are_equal(self, record: R, read: R) -> bool:
-        """Compares all fields in one call. False also if that cannot tell."""
-        try:
-            return type(read) is self.kind and self._class_and_values(record) == self._class_and_values(read)
-        except Exception:  # such as a missing attribute, or the == of an array
-            return False
-
-    def _as_read(self, read: R, names: set[str], row: Row) -> Row:
-        """``row`` with what the class has made of some fields, except those that it would change again at a read."""
-        with suppress(ValueError, TypeError):  # what was read cannot be written, so the row stays as it was given
-            changed = self._changed_fields(read, names, row)
-            if not self.has_hooks:  # a newer class may know the rest of a dict that was given for an object
-                changed = {name: value for name, value in changed.items() if not has_more(row.get(name), value)}
-            if changed and (unstable := self._read_otherwise(row | changed, read)):
-                changed = {name: value for name, value in changed.items() if name not in unstable}
-                if changed and self._read_otherwise(row | changed, read) - self._read_otherwise(row, read):
-                    return row  # the class moves a value between fields, and only one of them would be stored
-            return row | changed
-        return row
-
-    def _read_otherwise(self, row: Row, record: R) -> set[str]:
-        """The stored names of the fields in which the record of ``row`` differs from ``record``."""
-        read = self.decode(msgspec.json.encode(row))
-        return {
-            field.stored_name
-            for name, field in self._fields.items()
-            if conversions(getattr(record, name, None), getattr(read, name, None))
-        }
-
-    def _changed_fields(self, read: R, names: set[str], row: Row) -> Row:
-        """Those of the named fields whose JSON is not the one in ``row``."""
-        values = {self._fields[name].stored_name: getattr(read, name, UNSET) for name in names}
-        return {
-            name: msgspec.json.decode(encode_json(None, value))
-            for name, value in values.items()
-            if _ENCODE(value) != _ENCODE(row.get(name))
-        }
+        """The row of a record as it is; and the record, or what the class computes of it. Errors: ValueError."""
+        read = self._checked.check(record, data := self._checked.encode(record))
+        return self._completed(record, data) if read is record else {}, read
 
     def _row(self, record: R) -> Row:
-        return self._completed(record, self._codec.encode_value(record))
+        return self._completed(record, self._checked.encode(record))
 
     def _completed(self, record: R, data: bytes) -> Row:
         """With the defaults that a Struct omits."""
@@ -176,10 +123,10 @@ class RecordType[R]:
                 row[field.stored_name] = self._plain(omitted)
         return row
 
-    def _check_columns(self, record: R, names: Iterable[str], row: Row) -> None:
+    def _check_columns(self, record: R, row: Row) -> None:
         """Errors: ValueError unless a query for the record's own values would find it."""
-        for name in names:
-            column, given = self._columns[name], getattr(record, name, UNSET)
+        for name, column in self._columns.items():
+            given = getattr(record, name, UNSET)
             if column.name in row:
                 try:
                     stored = {pack((part,)) for part in column.parts(row)}
@@ -326,10 +273,10 @@ class _PydanticType[R](RecordType[R]):
         }
 
     def _read_back(self, record: R) -> tuple[Row, R]:
-        return self._model.checked(record)
-
-    def _changed_fields(self, read: R, names: set[str], row: Row) -> Row:
-        return {name: value for name, value in self._row(read).items() if name in names and value != row.get(name)}
+        row, read = self._model.checked(record)
+        if found := changes(record, read, trusts_eq := self._model.trusts_eq):
+            return row, settled(read, found, lambda value: self._model.checked(value)[1], trusts_eq)
+        return row, record
 
     def _row(self, record: R) -> Row:
         row: Row = self._model.plain(record)

@@ -15,6 +15,7 @@ from flaredb.client.core.txn.state.adds import Summing, cannot_add, decimal_sum
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.model.modify import INTEGER_MAX, Action
 from flaredb.tuples import pack
+from flaredb.values.checks import Checked
 from flaredb.values.errors import ChangedError
 
 if TYPE_CHECKING:
@@ -90,14 +91,18 @@ class Coding[K, V]:
 
     def encoded(self, name: bytes, value: V) -> bytes:
         """The stored value. Errors: CodecError if it could not be read back."""
+        codec, check = self.codec, self.codec.check_value
         try:
-            data = self.codec.encode_value(value)
+            data = codec.encode_value(value)
         except ChangedError as error:
             raise _unreadable("the value for key", name, b"", error) from error
         try:
-            read = self.codec.decode_value(data)
-            if self.codec.check_value is not None:
-                self.codec.check_value(value, read)
+            if type(check) is Checked and check.decode is codec.decode_value and check.encode == codec.encode_value:
+                check.check(value, data)
+            else:
+                read = codec.decode_value(data)
+                if check is not None:
+                    check(value, read)
         except Exception as error:
             raise _unreadable("the value for key", name, data, error) from error
         return data
