@@ -293,3 +293,10 @@ def test_a_view_creates_a_list_without_reading_twice(db):
     assert requests_of(db, lambda: view.append("list", [1], ttl=5)) == [*ONE_READ, *ONE_WRITE]
     view.append("list", [2], ttl=50)
     assert (view.get("list"), view.ttl("list")) == ([1, 2], pytest.approx(5))
+
+
+@pytest.mark.parametrize("ttl", [None, 60])
+def test_a_views_update_reads_once_and_writes_once(db, ttl):
+    view = db.view("v/", "json")
+    view.put("k", 0, ttl=ttl)
+    assert requests_of(db, lambda: view.update("k", lambda old: old + 1)) == ONE_READ + ONE_WRITE
