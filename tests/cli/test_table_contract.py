@@ -13,7 +13,8 @@ import pydantic
 import pytest
 
 from flaredb.client.tables.stored import Layout
-from tests.cli.test_table import db, load  # noqa: F401
+from tests.cli.test_table import db, done, load  # noqa: F401
+from tests.client.tables.test_contract import program
 
 
 @dataclass
@@ -162,3 +163,15 @@ def test_a_table_that_a_file_has_defined_knows_nothing_of_its_readers(rig, db):
 def test_a_new_table_with_both_kinds_of_times_is_started_again_with_a_zone(rig):
     text = "id,at\n1,2024-01-01 10:00\n2,2024-01-01T10:00Z\n"
     assert "again with --zone" in load(rig, text, "--key-column", "id", "--type", "at=datetime", name="t").err
+
+
+def test_commands_give_a_stored_row_the_first_default_and_a_new_one_the_latest(rig, db):
+    for number, fields in enumerate([[], [("currency", str, "EUR")], [("currency", str, "USD")]]):
+        table, kind = program(db, [("cents", int, 0), *fields])
+        table.put(kind(number))
+    table.build_indexes()
+    assert 'default "USD" ("EUR" in rows that lack it)' in done("show", "it")
+    assert "EUR" in done("get", "it", 0)
+    assert done("export", "it", "-", "--format", "csv").splitlines()[1] == "0,0,EUR"
+    assert load(rig, "id,cents\n0,5\n3,5\n", name="it").code == 0
+    assert [each.currency for each in table.scan()] == ["EUR", "EUR", "USD", "USD"]

@@ -9,7 +9,7 @@ from flaredb.client.tables.declaration import Declaration
 
 @contextmanager
 def any_types_and_zones():
-    """Lets a class write a field with another type, or the other kind of datetime."""
+    """Lets a class write a field with another type or name, or the other kind of datetime."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Declaration, "check_types", lambda *_: None)
         patch.setattr(Declaration, "unknown_zones", lambda *_: [])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from contextlib import suppress
 from dataclasses import dataclass, field, make_dataclass, replace
 from decimal import Decimal
@@ -21,6 +20,7 @@ from flaredb.errors import (
 )
 from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
+from tests.client.tables.earlier import any_types_and_zones
 from tests.client.tables.issues import Issue, declare, issue, numbers
 from tests.client.tables.test_tables import MODES
 from tests.patience import HANG_S
@@ -265,20 +265,13 @@ def test_a_rewrite_changes_a_row_once_although_it_moves_it_ahead(db):
         issues.rewrite("collide", lambda found: replace(found, number=0))
 
 
-def put_unchecked(db, table, record):
-    """Store a record that an earlier release would have taken, whatever the definition says."""
-    declared = table._declared
-    key = declared.key_of(row := declared.row(record))
-    old = json.loads(db.get(declared.layout.rows + key, b"{}"))
-    db[declared.layout.rows + key] = json.dumps(declared.records.keeping_unknown(old, row) if old else row).encode()
-
-
 def test_a_rewrite_from_an_old_class_renames_a_field(db):
     before = make_dataclass("Before", [("title", str)], bases=(Short,))
     after = make_dataclass("After", [("words", list[str])], bases=(Short,))
     declare(db, {}, before).put(before("web", 1, "a b"))
     new = declare(db, {}, after)
-    put_unchecked(db, new, after("web", 2, ["c"]))
+    with any_types_and_zones():
+        new.put(after("web", 2, ["c"]))
     with pytest.raises(CodecError, match=r"row \('web', 1\) of table 'issues' is not a valid After"):
         new.get(("web", 1))
     assert new.rewrite("words", lambda it: after(it.project, it.number, it.title.split()), old=before) == 1
@@ -314,7 +307,8 @@ def test_a_rewrite_from_an_old_class_changes_nothing_if_the_form_of_a_row_is_unc
     before, after = (make_dataclass("Kind", [each], bases=(Short,)) for each in fields)
     declare(db, {}, before).put_many(before("web", number, old_value) for number in range(3))
     new = declare(db, {}, after)
-    put_unchecked(db, new, after("web", 2, new_value))
+    with any_types_and_zones():
+        new.put(after("web", 2, new_value))
     stored = list(db.scan())
 
     def rewrite():

@@ -120,6 +120,14 @@ def test_an_upgrade_converts_the_first_default_like_a_stored_value(db, first):
     assert currencies(table.scan()) == ["none", "EUR"]
 
 
+@pytest.mark.parametrize(("given", "expected"), [((), "EUR"), (("GBP",), "GBP")])
+def test_a_rewrite_from_a_class_without_the_field_keeps_its_first_default_or_sets_it(db, first, given, expected):
+    table, kind = program(db, [USD])
+    table.delete(2)
+    table.rewrite("convert", lambda old: kind(old.id, *given), old=type(first.get(1)))
+    assert table.get(1).currency == expected
+
+
 def test_a_rollback_keeps_the_first_default(db, first):
     program(db, [USD], {})[0].build_indexes()
     first.roll_back(1)

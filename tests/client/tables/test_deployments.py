@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, make_dataclass, replace
+from enum import Enum
 from functools import partial
 from itertools import count, pairwise
 
@@ -22,6 +23,7 @@ from tests.cli.rig import Rig
 from tests.cli.test_table import load
 from tests.client.tables.accounts import EMAIL, INDEXES, KINDS, UPGRADES, account, accounts, euros_of
 from tests.client.tables.test_changes import Killed, kill
+from tests.client.tables.test_contract import LAYOUT, program
 from tests.client.test_guide import blocks
 from tests.local.directories import running
 from tests.patience import HANG_S
@@ -350,3 +352,39 @@ def test_programs_of_the_last_release_share_a_table_with_a_contract(tmp_path):
         assert second.rewrite("save") == 2
         assert ask("[euros_of(each) for each in second.scan()], bool(second.check())") == "([11, 2], True)"
         assert ask("db.tables(), second.drop(), db.count()") == "(['accounts'], None, 0)"
+
+
+def former_table(fields):
+    """An expression for the table of ``program``, which also defines ``it`` and ``kind``."""
+    kind = f"__import__('dataclasses').make_dataclass('Kind', [('id', int), {fields}])"
+    return f"(it := db.table('it', kind := {kind}, key='id'))"
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_the_last_release_keeps_its_default_beside_a_class_with_another(tmp_path):
+    with beside_the_last_release(tmp_path) as (db, ask):
+        for number, fields in enumerate(["", "('currency', str, 'EUR')"]):
+            assert ask(f"{former_table(fields)}.put(kind({number}))") == "None"
+        table, kind = program(db, [("currency", str, "USD")])
+        table.put(kind(2))
+        table.build_indexes()
+        definition = db[LAYOUT.definition]
+        assert ask("it.build_indexes(), it.put(kind(3)), bool(it.check())") == "(None, None, True)"
+        assert db[LAYOUT.definition] == definition
+        expected = ["EUR", "EUR", "USD", "EUR"]
+        assert [each.currency for each in table.scan()] == expected
+        assert ask("[each.currency for each in it.scan()]") == str(expected)
+
+
+@pytest.mark.process
+@pytest.mark.thorough
+def test_rows_that_the_last_release_has_let_a_class_misread_can_be_corrected(tmp_path):
+    with beside_the_last_release(tmp_path) as (db, ask):
+        role = "('role', role := __import__('enum').Enum('Role', 'GUEST MEMBER ADMIN'))"
+        assert ask(f"{former_table(role)}.put_many([kind(1, role(2)), kind(2, role(2))])") == "None"
+        role, errors = Enum("Role", "MEMBER ADMIN"), []
+        table, _ = program(db, [("role", role)])
+        assert (list(table.scan(on_invalid=errors.append)), len(errors), table.delete(2)) == ([], 2, True)
+        table, kind = program(db, [("role", role)], {"role": lambda row: row["role"] - 1})
+        assert (table.rewrite("renumber"), list(table.scan())) == (1, [kind(1, role.MEMBER)])

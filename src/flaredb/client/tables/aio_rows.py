@@ -188,6 +188,7 @@ class Rows[R]:
         """Set the changes of all rows that were read, except where ``convert`` gives None. They keep their expiry.
 
         ``more`` gets the new keys that other rows have, and returns rows to change as well.
+        ``by_other_class``: ``convert`` gets the rows as they are stored.
         Returns the new records by their keys, which may be others. Errors: KeyExistsError; those of ``convert``.
         """
         made: list[tuple[bytes, Row, Any, R]] = []
@@ -198,7 +199,8 @@ class Rows[R]:
                 change = self.changes[key]
                 if error := change.error or (None if by_other_class else change.misread):
                     raise error
-                if change.old is not None and (result := convert(key, change.old)) is not None:
+                old = self._layout.row(key, change.data) if by_other_class and change.data else change.old
+                if old is not None and (result := convert(key, old)) is not None:
                     made.append((self._declared.key_of(result[0]), result[0], change.ttl, result[1]))
                     change.new = None
             await self._read_also(key for key, *_ in made[begun:])

@@ -325,8 +325,16 @@ class Declaration[R]:
             )
 
     def check_types(self, definition: Definition) -> None:
-        """Errors: TableError if this class must not write, because it stores a field in another way."""
-        if definition is not self._complete and (found := "; ".join(changed_types(definition, self.fields))):
+        """Errors: TableError if this class must not write, because it stores a field in another way or place."""
+        if definition is self._complete:
+            return
+        lacking, added = self._replacing(definition)
+        if lacking:
+            raise TableError(
+                f"this class cannot write to table {self.layout.name!r}, because it lacks the required field "
+                f"{', '.join(lacking)}, and adds {', '.join(added)}: {_RENAME}; if no row has it, call redefine()"
+            )
+        if found := "; ".join(changed_types(definition, self.fields)):
             raise TableError(
                 f"this class cannot write to table {self.layout.name!r}: {found}. Declare the next version, with an "
                 "upgrade of that field; if no row relies on the stored form, call redefine()"
@@ -352,12 +360,6 @@ class Declaration[R]:
         """
         if definition is self._complete and not replaces:
             return definition
-        lacking, added = self._replacing(definition)
-        if lacking:
-            raise TableError(
-                f"this class cannot write to table {self.layout.name!r}, because it lacks the required field "
-                f"{', '.join(lacking)}, and adds {', '.join(added)}: {_RENAME}; if no row has it, call redefine()"
-            )
         upgrades = self.versions.recorded(definition)
         if is_written or replaces or upgrades != definition.upgrades or is_outdated(definition, self.fields):
             fields = self._with_constants(definition, observed_fields(self.records, rows))

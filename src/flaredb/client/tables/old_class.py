@@ -20,9 +20,10 @@ NEW_WAY = (
 
 
 def converted[R](
-    declared: Declaration[R], source: RecordType[Any], function: Callable[[Any], R], key: bytes, old: Row
+    declared: Declaration[R], source: RecordType[Any], function: Callable[[Any], R], key: bytes, stored: Row
 ) -> tuple[Row, R] | None:
     """The new row and record for a row of ``source``; None if it is new already. Errors: CodecError; TypeError."""
+    old = declared.upgraded(key, 1, stored)
     records, data = declared.records, msgspec.json.encode(old)
     names = f"{source.kind.__name__} or {records.kind.__name__}"
     try:
@@ -45,11 +46,13 @@ def converted[R](
                 raise declared.layout.unfit(key, f"may be a {names}, and {name} may be converted already: {NEW_WAY}")
 
     defaults = {field.name: field.default for field in declared.fields}
-    for name, *inner in _replaced_unseen(old, source.seen(old), new):
-        if inner or new[name] != defaults.get(name, msgspec.UNSET):
+    saved = set(_replaced_unseen(stored, seen := source.seen(old), new))  # a first default is no newer value
+    for name, *inner in _replaced_unseen(old, seen, new):
+        if not inner and new[name] == defaults.get(name, msgspec.UNSET):
+            new = new | {name: old[name]}  # the function has left the field to its default
+        elif (name, *inner) in saved:
             path = ".".join([name, *inner])
             raise declared.layout.unfit(key, f"has a value of {path} that may be newer than the function's: {NEW_WAY}")
-        new = new | {name: old[name]}  # the function has left the field to its default
     return new, record
 
 
