@@ -8,6 +8,7 @@ from dataclasses import field, make_dataclass, replace
 from enum import Enum
 from itertools import count
 from pathlib import Path
+from typing import Any
 from uuid import UUID, uuid4
 
 import msgspec
@@ -126,6 +127,16 @@ def test_a_rewrite_from_a_class_without_the_field_keeps_its_first_default_or_set
     table.delete(2)
     table.rewrite("convert", lambda old: kind(old.id, *given), old=type(first.get(1)))
     assert table.get(1).currency == expected
+
+
+@pytest.mark.parametrize(
+    ("annotation", "defaults"), [(Any, [0, False]), (int | None, [None, 0]), (pydantic.Base64Bytes, [b"a", b"b"])]
+)
+def test_a_first_default_comes_back_exactly(db, first, annotation, defaults):
+    for default in defaults:
+        table = db.table("it", pydantic.create_model("Kind", id=int, it=(annotation, default)), key="id")
+        table.build_indexes()
+        assert repr(table.get(1).it) == repr(defaults[0])
 
 
 def test_a_rollback_keeps_the_first_default(db, first):

@@ -14,6 +14,7 @@ from flaredb.client.tables.encodings import DEPTH_MAX
 from flaredb.client.tables.factories import annotated_fields, is_present_time
 from flaredb.client.tables.records import RecordType, record_type
 from flaredb.client.tables.stored import Defaults, Definition, Field, StoredIndex
+from flaredb.values.models import model_of
 
 FACTORY_CALLS = 8
 """A ``default_factory`` is constant if so many calls give the same value."""
@@ -41,7 +42,7 @@ def _walk(annotation: Any, path: tuple[str, ...], outer: tuple[Any, ...]) -> Ite
             records = record_type(kind)
             for own, field in zip(records._fields.values(), records.stored_fields(), strict=True):
                 if is_stored(kind, field.name) and (field.default is not UNSET or callable(own.factory)):
-                    yield (*path, field.name), field.default
+                    yield (*path, field.name), _as_stored(records, field, own.default)
         for each in fields:
             yield from _walk(each.annotation, (*path, each.stored_name), (*outer, kind))
     elif meant := getattr(kind, "__value__", None) or getattr(kind, "__supertype__", None):  # an alias or NewType
@@ -50,6 +51,17 @@ def _walk(annotation: Any, path: tuple[str, ...], outer: tuple[Any, ...]) -> Ite
         found = [(each, list(_walk(each, path, outer))) for each in arguments]
         first, *others = [pairs for each, pairs in found if pairs or _may_be_object(each)] or [[]]
         yield from (pair for pair in first if all(pair in other for other in others))
+
+
+def _as_stored(records: RecordType[Any], field: Field, default: Any) -> Any:
+    """``Field.default`` has not passed the serializer that a Pydantic model may have for the field."""
+    is_serialized = records._has_serializers and field.default is not UNSET and default is not NODEFAULT
+    stored = model_of(records.kind).stored(field.name, default) if is_serialized else UNSET
+    return field.default if stored is UNSET else stored
+
+
+def _differ(one: Any, other: Any) -> bool:
+    return bool(one != other) or isinstance(one, bool) != isinstance(other, bool)
 
 
 def is_stored(kind: Any, name: str) -> bool:
@@ -78,10 +90,10 @@ def with_first_defaults(new: Field, known: Field, own: Field, replaces: bool) ->
     is_free = "" not in known.first_defaults or (new.type, new.each) != (known.type, known.each)
     default = own.default if replaces and is_free else known.default
     first = own.first_defaults | known.first_defaults
-    absent = {path: value for path, value in first.items() if path or value != default}
+    absent = {path: value for path, value in first.items() if path or _differ(value, default)}
     latest = known.latest
     if replaces or latest is UNSET:
-        latest = UNSET if own.default == default else own.default
+        latest = own.default if _differ(own.default, default) else UNSET
     return replace(new, default=default, absent=absent, latest=latest)
 
 
@@ -103,7 +115,11 @@ def superseded(stored: Definition, kind: Any, fields: tuple[Field, ...], all_oth
             defaults = dict.fromkeys(known.first_defaults if all_others else (), UNSET)
         elif own[known.name].required and not known.validated:  # otherwise the earlier class may have computed it
             defaults[""] = UNSET
-        if paths := {path: value for path, value in known.first_defaults.items() if defaults.get(path, value) != value}:
+        elif "" not in known.absent and not _differ(known.default, own[known.name].default):
+            defaults.pop("", None)  # earlier releases record it without its serializer
+        if paths := {
+            path: value for path, value in known.first_defaults.items() if _differ(defaults.get(path, value), value)
+        }:
             found[known.name] = paths
     return found
 

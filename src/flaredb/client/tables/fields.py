@@ -45,7 +45,11 @@ def _declared_fields(kind: Any) -> tuple[Field, ...]:
             _detailed(field, own.type, kind),
             aliases=tuple(other for other, name in others if name == field.name),
             encodings=encodings.get(field.name, {}),
-            absent={path: each for path, each in defaults.get(field.name, {}).items() if path and each is not UNSET},
+            absent={
+                path: each
+                for path, each in defaults.get(field.name, {}).items()
+                if each is not UNSET and (path or each != field.default)
+            },
         )
         for field, own in pairs
     )
