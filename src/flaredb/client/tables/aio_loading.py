@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
@@ -87,25 +86,20 @@ class Loading[R]:
         await self._write(rows[len(rows) // 2 :])
 
     async def _commit(self, rows: list[SourceRow]) -> None:
-        by_key: defaultdict[bytes, list[SourceRow]] = defaultdict(list)
-        for each in rows:
-            by_key[each.key].append(each)
-
         def put(stored: Rows[R]) -> None:
-            for key, own in by_key.items():
-                change = stored.changes[key]
-                for each in own:
-                    if each.is_partial and (error := change.error or change.misread):
-                        raise error
-                    row = self._records.written(each, change.new if change.error is None else None)
-                    stored.put(key, row, change.ttl if self._ttl is None else self._ttl, is_insert=False)
+            for each in rows:
+                change = stored.changes[each.key]
+                if each.is_partial and (error := change.error or change.misread):
+                    raise error
+                row = self._records.written(each, change.new if change.error is None else None)
+                stored.put(each.key, row, change.ttl if self._ttl is None else self._ttl, is_insert=False)
 
         async def work(stored: Rows[R]) -> None:
             put(stored)
 
         purpose: Purpose = "write" if any(each.is_partial for each in rows) else "put"
-        new = [each.alone for each in rows if not isinstance(each.alone, SourceError)]
-        if len(new) == len(rows) == len(by_key):
-            await self._table._put_rows(new, self._ttl, self._timeout, False, put, purpose)
-        else:  # these rows cannot be guessed to be new
-            await self._table._write(list(by_key), work, self._timeout, purpose)
+        new = {each.key: each.alone for each in rows if not isinstance(each.alone, SourceError)}
+        if len(new) == len(rows):
+            await self._table._put_rows(new.items(), self._ttl, self._timeout, False, put, purpose)
+        else:  # some rows need the stored one, or an earlier one of this batch
+            await self._table._write(list(dict.fromkeys(each.key for each in rows)), work, self._timeout, purpose)
