@@ -9,6 +9,7 @@ import pydantic
 import pytest
 
 from flaredb import CodecError, codecs
+from flaredb.model.commands import KeyTtl
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase, MemoryStore
 
 
@@ -82,15 +83,25 @@ def test_an_expiry_that_changes_during_an_update_is_the_one_that_stays(first, la
         assert view.ttl("k") == pytest.approx(later or math.inf, rel=0.1)
 
 
-def test_frequent_updates_of_raw_data_do_not_keep_a_value_alive():
-    store = MemoryStore()
+def test_frequent_updates_of_raw_data_do_not_keep_a_value_alive(monkeypatch):
+    store = MemoryStore(lambda: 1_000_000.0)
+    outcome = store._outcome
+
+    def in_whole_seconds(core, step):
+        """As a server's response has it."""
+        found = outcome(core, step)
+        return KeyTtl(found.exists, math.ceil(found.left_ms / 1000) * 1000) if isinstance(found, KeyTtl) else found
+
+    monkeypatch.setattr(store, "_outcome", in_whole_seconds)
     with MemoryClient(store) as raw:
+        raw._core.now_ms = lambda: round(store.now() * 1000)
         view = raw.view("v/", "json")
-        view.put("k", 0, ttl=3)
+        view.put("k", 0, ttl=10)
         for _ in range(20):
-            store.advance(0.3)
-            view.update("k", lambda old: None if old is None else old + 1)
-        assert view.get("k") is None
+            store.advance(0.25)
+            view.update("k", lambda old: old + 1)
+        assert view.get("k") == 20
+        assert 5 <= view.ttl("k") <= 6
 
 
 @pytest.mark.parametrize("codec", [codecs.json, codecs.msgpack])
