@@ -5,12 +5,13 @@ from dataclasses import dataclass, fields, is_dataclass, make_dataclass
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
+from itertools import product
 from typing import Any
 from unittest.mock import patch
 from uuid import UUID
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from flaredb import codecs
@@ -49,13 +50,12 @@ SCALARS = {
     datetime: st.datetimes(datetime(1800, 1, 1), datetime(2200, 1, 1), timezones=ZONES),
     Color: st.just(Color.RED),
 }
-ODD = st.sampled_from(
-    [
-        *(None, b"abcd", b"\xff", "abcd", "red", "12", 2**53 + 1, 10**30, float("inf"), float("nan"), timedelta(1)),
-        *({1: 0, "1": 1}, {None: 0}, {b"a": 0}, {2**53 + 1}, datetime(1900, 1, 1, tzinfo=timezone(timedelta(0, 3208)))),
-    ]
-)
-SCALAR = st.one_of(ODD, st.one_of(*SCALARS.values()))
+ODD = [
+    *(None, b"abcd", b"\xff", "abcd", "red", "12", 2**53 + 1, 10**30, float("inf"), float("nan"), timedelta(1)),
+    *({1: 0, "1": 1}, {None: 0}, {b"a": 0}, datetime(1900, 1, 1, tzinfo=timezone(timedelta(0, 3208)))),
+    *(Decimal("0.1"), datetime(2026, 1, 1), datetime(2026, 1, 1, tzinfo=UTC), {1}),
+]
+SCALAR = st.one_of(st.sampled_from(ODD), st.one_of(*SCALARS.values()))
 SHAPES = [
     (lambda kind: kind, lambda values: values),
     (lambda kind: kind | None, lambda values: st.none() | values),
@@ -163,9 +163,17 @@ WAYS = {
 }
 
 
+def with_odd_values(test):
+    """Draws would seldom pair each of them with the type that changes it."""
+    for kind, value in product([str, float, datetime, Any], ODD):
+        test = example(case=(kind, value, False), large_bytes=0)(test)
+    return test
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("way", WAYS)
-@settings(max_examples=200, derandomize=True)
+@settings(max_examples=150, derandomize=True)
+@with_odd_values
 @given(case=cases(), large_bytes=st.sampled_from([0, checks.LARGE_BYTES]))
 def test_a_value_reads_back_equal_or_is_refused(way, case, large_bytes):
     kind, value, is_own = case

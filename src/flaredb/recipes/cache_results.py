@@ -22,7 +22,7 @@ _PLAIN = LEAVES - {datetime}
 
 
 def encode_result[R](made: R, decode: Callable[[bytes], R]) -> tuple[bytes, R]:
-    """The bytes of a result, and what they read back as. Errors: TypeError, ValueError."""
+    """The bytes of a result, and what they read back as. Errors: TypeError, ValueError, OverflowError."""
     check_nesting(made)
     data = msgspec.msgpack.encode(made, enc_hook=to_builtin)  # dicts keep their order
     if (change := _first_change(made, result := decode(data))) is None:
