@@ -8,7 +8,6 @@ from random import Random
 
 import pytest
 
-from flaredb.errors import SelfConflictWarning
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
 from flaredb.recipes.lease import Lease
 from flaredb.txn import taking
@@ -120,7 +119,7 @@ def test_a_chosen_job_is_claimed_once_if_a_request_or_its_response_is_lost(db, i
     assert worker.count() == jobs - 1
 
 
-def test_a_busy_worker_that_claims_inside_a_transaction_is_told_of_its_own_conflict(db):
+def test_a_busy_worker_cannot_claim_inside_a_transaction(db):
     def work(txn):
         txn.get(b"a")
         if job := worker.claim(0):
@@ -128,8 +127,10 @@ def test_a_busy_worker_that_claims_inside_a_transaction_is_told_of_its_own_confl
 
     backlog(db, 12)
     worker = busy_worker(db)
-    with pytest.warns(SelfConflictWarning):
+    before = worker.stats().running
+    with pytest.raises(RuntimeError, match="outside its transaction"):
         db.run_transaction(work)
+    assert worker.stats().running == before
 
 
 def test_a_claim_that_has_found_no_job_cannot_take_one_late(db):
@@ -230,11 +231,13 @@ def test_a_free_lock_or_slot_takes_one_commit_and_its_release_one(db, make):
 def test_a_lock_notices_what_another_client_does_before_its_commit(db, step):
     def interfere(_write):
         with open_other(db) as other:
-            assert Lease(other, b"l", 3_000).take() if step == "takes the lease" else other.increment(b"l/token")
+            assert (
+                Lease(other, b"l", 3_000).take() if step == "takes the lease" else other.add(b"l/token", 2**62) is None
+            )
 
     lock = Lock(db, b"l", ttl=3_000)
     at_next_write(db, interfere)
-    assert lock.acquire(0) == (None if step == "takes the lease" else 2)
+    assert lock.acquire(0) == (None if step == "takes the lease" else 2**62 + 1)
     lock.release()
     assert bool(db.get(b"l")) == (step == "takes the lease")
 

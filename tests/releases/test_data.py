@@ -31,7 +31,7 @@ from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
 from tests.marks import nightly_after
 from tests.patience import HANG_S
-from tests.releases import claims, database, machines, modelled, sampled, versioned
+from tests.releases import claims, database, lenient, machines, modelled, sampled, versioned
 from tests.releases.commits import RELEASES
 from tests.releases.record import (
     BEFORE_ROWS,
@@ -62,8 +62,6 @@ WITH_CONTRACTS = since("0.6.0")
 """Its definitions of tables record what each upgrade changes."""
 WITH_PLACEMENT = since("0.7.0")
 """Its PD stores loads, orders, ended operators and drains."""
-WITH_CACHE_HITS = since("0.7.0")
-"""The results that earlier releases have cached are computed again."""
 WITH_MACHINES = since("0.8.0")
 """It has the files PD_MEMBERS and REMOVED, and host labels with an address."""
 WITH_SAMPLES = since("0.9.0")
@@ -91,7 +89,7 @@ def count_spans(store):
 
 def check_database(release, db, *, has_history=True):
     database.check(db, has_history=has_history)
-    assert (database.cached(db) == int(db[b"db-answer"])) == (release in WITH_CACHE_HITS)
+    assert database.cached(db) != int(db[b"db-answer"]), "earlier releases cached results that read back changed"
     if release in WITH_TABLES:
         modelled.check(db)
     if release in WITH_CONTRACTS:
@@ -323,6 +321,12 @@ def test_the_claims_of_a_release_hold(tmp_path, release):
     assert claims.count_receipts(unpack(f"{release}-claims", tmp_path) / "store")
     with flaredb.open(tmp_path, timeout=HANG_S) as db:
         claims.check(db)
+
+
+def test_rows_that_a_release_took_with_a_warning_can_be_read_corrected_and_deleted(tmp_path):
+    with flaredb.open(unpack("0.11.0-lenient", tmp_path), timeout=HANG_S) as db:
+        for check in lenient.CHECKS:
+            check(db)
 
 
 def test_a_store_of_format_3_goes_on(tmp_path):

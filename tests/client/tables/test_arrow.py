@@ -12,8 +12,9 @@ import pytest
 
 import flaredb
 from flaredb import tuples
-from flaredb.errors import CodecError, ConversionWarning, TableWarning
+from flaredb.errors import CodecError
 from flaredb.testing import AsyncMemoryDatabase
+from tests.client.tables.earlier import any_types_and_zones
 from tests.client.tables.issues import declare, issue
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck, np, pa, pd, pl
@@ -92,11 +93,10 @@ def test_it_shows_one_moment_with_defaults_and_upgrades(db):
         lambda data, sql: sql.from_arrow(data).order("id"),
     ],
 )
-@pytest.mark.filterwarnings("ignore:the column .more. is read as JSON")
 def test_records_come_back_from_other_libraries(db, orders, through):
     copy = db.table("copy", Order, key="id")
     with duck() as sql:
-        assert copy.load(through(orders.to_arrow(), sql)) == 3
+        assert copy.load(through(orders.to_arrow(), sql), is_json={"more": True}) == 3
     assert list(copy.scan()) == ORDERS
 
 
@@ -106,12 +106,26 @@ def test_an_id_that_pandas_has_rounded_is_refused(orders):
     assert list(orders.scan()) == ORDERS
 
 
-def test_a_guess_and_a_field_without_a_column_warn(db):
-    with pytest.warns(ConversionWarning, match="read as JSON"):
-        table_of(db, int | str).load(pa.table({"id": [1], "a": ["12"]}))
+@pytest.mark.parametrize("form", [lambda data: data, pl.from_arrow, lambda data: data.to_pandas()])
+def test_text_that_may_be_json_is_refused_until_the_caller_says_what_it_is(db, form):
+    table, source = table_of(db, int | str), form(pa.table({"id": [1, 2], "a": ["12", '"b"']}))
+    with pytest.raises(CodecError, match=r"column 'a'.*is_json=\{'a': True\} or is_json=\{'a': False\}"):
+        table.load(source)
+    with pytest.raises(ValueError, match="'b', which is no field"):
+        table.load(source, is_json={"b": True})
+    assert table.count() == 0
+    for is_json, values in ((True, [12, "b"]), (False, ["12", '"b"'])):
+        table.load(source, is_json={"a": is_json})
+        assert [each.a for each in table.scan()] == values
+
+
+def test_an_extra_field_is_refused_because_it_would_get_no_column(db):
     kind = pydantic.create_model("It", id=int, __config__={"extra": "allow"})
-    with pytest.warns(TableWarning, match="such as a,"):
-        db.table("it", kind, key="id").to_arrow()
+    (table := db.table("it", kind, key="id")).put_many([kind(id=1), kind(id=2, a=3)])
+    with pytest.raises(CodecError, match="extra field a,"):
+        table.to_arrow()
+    assert table.to_arrow(1).to_pylist() == [{"id": 1}]
+    assert db.table("it", pydantic.create_model("It", id=int), key="id").to_arrow()["id"].to_pylist() == [1, 2]
 
 
 def test_types_that_arrow_lacks_are_refused(db):
@@ -151,13 +165,11 @@ def test_what_python_would_change_is_refused(db, kind, column, cause):
         table_of(db, kind).load(pa.table({"id": range(4), "a": column()}))
 
 
-@pytest.mark.filterwarnings("ignore:.*the two kinds cannot be compared")
 @pytest.mark.parametrize(
     "values",
     [
         [1, 2**70, 10**40],
         [Decimal("1e-20"), Decimal(1), Decimal("1e20")],
-        [NOON, NOON, NOON.replace(tzinfo=None)],
         [NOON, NOON, datetime.max.replace(tzinfo=timezone(timedelta(hours=-5)))],
         [time(1), time(2), time(3, tzinfo=UTC)],
         [timedelta(1), timedelta(2), timedelta.max],
@@ -166,11 +178,18 @@ def test_what_python_would_change_is_refused(db, kind, column, cause):
 def test_a_column_that_no_type_holds_is_text_and_loads_back(db, values):
     table = table_of(db, type(values[0]))
     table.load({"id": n, "a": value} for n, value in enumerate(values))
-    with pytest.warns(TableWarning, match="column a .* is text"):
-        data = table.to_arrow()
+    data = table.to_arrow()
+    assert data["a"].type == pa.string()
     table.drop()
     table.load(data)
     assert [it.a for it in table.scan()] == values
+
+
+def test_a_column_with_both_kinds_of_datetimes_is_text(db):
+    table = table_of(db, datetime)
+    with any_types_and_zones():
+        table.load([{"id": 1, "a": NOON}, {"id": 2, "a": NOON.replace(tzinfo=None)}])
+    assert table.to_arrow()["a"].type == pa.string()
 
 
 def test_types_of_pydantic_have_the_values_that_a_program_reads(db):

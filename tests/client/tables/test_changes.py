@@ -16,15 +16,15 @@ from flaredb.errors import (
     IndexNotReadyError,
     KeyExistsError,
     TableError,
-    TableWarning,
     UniqueError,
 )
 from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
+from tests.client.tables.earlier import any_types_and_zones
 from tests.client.tables.issues import Issue, declare, issue, numbers
 from tests.client.tables.test_tables import MODES
-from tests.marks import conflicts_with_itself
 from tests.patience import HANG_S
+from tests.rivals import as_rival
 
 BY_STATE = {"by_state": ("project", "state")}
 SLUG = {"slug": flaredb.Unique("slug")}
@@ -194,7 +194,7 @@ def test_a_class_that_cannot_fill_an_index_is_refused(db):
     with pytest.raises(CodecError, match="lacks the field token"):
         short.put(Short("web", 3))
     text = make_dataclass("Text", [("token", str)], bases=(Short,))
-    with pytest.raises(CodecError, match="does not fit the field token: int"), pytest.warns(TableWarning):
+    with pytest.raises(TableError, match="token is stored as int"):
         declare(db, {}, text).put(text("web", 3, "a"))
 
 
@@ -227,13 +227,13 @@ def test_a_rewrite_goes_on_after_an_interruption_and_changes_each_row_once(db, o
     assert [found.votes for found in new.index("by_state").scan(("web", "voted"))] == [1] * 6
 
 
-@conflicts_with_itself
 def test_two_programs_share_a_rewrite(db, old):
     others = [lambda: declare(db, {}).rewrite("vote", vote, batch=1)]
 
     def meeting_the_other(found):
         if found.number == 3 and others:
-            others.pop()()
+            with as_rival():
+                others.pop()()
         return vote(found)
 
     assert old.rewrite("vote", meeting_the_other, batch=2) == 6
@@ -270,7 +270,8 @@ def test_a_rewrite_from_an_old_class_renames_a_field(db):
     after = make_dataclass("After", [("words", list[str])], bases=(Short,))
     declare(db, {}, before).put(before("web", 1, "a b"))
     new = declare(db, {}, after)
-    new.put(after("web", 2, ["c"]))
+    with any_types_and_zones():
+        new.put(after("web", 2, ["c"]))
     with pytest.raises(CodecError, match=r"row \('web', 1\) of table 'issues' is not a valid After"):
         new.get(("web", 1))
     assert new.rewrite("words", lambda it: after(it.project, it.number, it.title.split()), old=before) == 1
@@ -306,7 +307,8 @@ def test_a_rewrite_from_an_old_class_changes_nothing_if_the_form_of_a_row_is_unc
     before, after = (make_dataclass("Kind", [each], bases=(Short,)) for each in fields)
     declare(db, {}, before).put_many(before("web", number, old_value) for number in range(3))
     new = declare(db, {}, after)
-    new.put(after("web", 2, new_value))
+    with any_types_and_zones():
+        new.put(after("web", 2, new_value))
     stored = list(db.scan())
 
     def rewrite():
@@ -385,12 +387,13 @@ def test_rows_that_outlive_the_definition_are_indexed_before_an_index_is_used(db
     with db.transaction(isolation="snapshot") as txn:
         txn.delete_range(prefix=tenant.prefix)
         issues.put(issue(2))
-    with pytest.warns(TableWarning):
+    with pytest.raises(IndexNotReadyError):
         issues.put(issue(3))
+    issues.update(("web", 2), replace)
     with pytest.raises(IndexNotReadyError):
         issues.index("slug").get("s2")
     issues.build_indexes()
-    assert numbers(issues.index("slug").scan()) == [2, 3]
+    assert numbers(issues.index("slug").scan()) == [2]
     assert issues.check()
 
 
@@ -439,14 +442,14 @@ def test_a_delete_in_batches_spares_a_table_that_was_created_again(db, old, monk
     assert numbers(old.scan()) == [1]
 
 
-@conflicts_with_itself
 def test_a_single_write_is_retried_if_another_adds_fields_to_the_definition(db, old):
     newer = declare(db, {}, make_dataclass("Newer", [("level", int, 0)], bases=(Issue,)))
     others = [lambda: newer.update(("web", 1), vote)]
 
     def meeting_the_other(found):
         while others:
-            others.pop()()
+            with as_rival():
+                others.pop()()
         return vote(found)
 
     newer.update(("web", 0), meeting_the_other)

@@ -14,13 +14,12 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from flaredb.errors import TableWarning
 from flaredb.recipes import Cache
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import duck, pa, pd, pl
 from tests.patience import HANG_S
 
-pytestmark = [pytest.mark.thorough, pytest.mark.filterwarnings("ignore:the column .* is read as JSON")]
+pytestmark = pytest.mark.thorough
 
 NOON, HOUR = datetime(2020, 1, 2, 12, tzinfo=UTC), timedelta(hours=1)
 YEARS = datetime(1700, 1, 1), datetime(2200, 1, 1)
@@ -127,7 +126,7 @@ def test_every_type_comes_back_after_a_calculation(db, through):
         for part in (NO_ROWS, ONLY_NONE, MIXED):
             copy.drop()
             assert (data := table.to_arrow(part)).schema == table.to_arrow().schema
-            assert copy.load(through(data, sql)) == len(data)
+            assert copy.load(through(data, sql), is_json={"more": True}) == len(data)
             assert list(copy.scan()) == list(map(computed, table.scan(part)))
         stored = list(db.scan())
         table.load(table.to_arrow())
@@ -204,11 +203,10 @@ def test_decimals_have_no_more_digits_than_they_need(db, monkeypatch, values, di
     assert table.to_arrow(limit=0)["a"].type == column.type
 
 
-def test_a_quotient_that_is_not_rounded_is_named_and_widens_only_its_own_results(db):
+def test_a_quotient_that_is_not_rounded_widens_only_its_own_results(db):
     table = table_of(db, Decimal)
     table.load([{"id": 1, "a": Decimal("19.99")}, {"id": 2, "a": Decimal(100) / 3}])
-    with pytest.warns(TableWarning, match="26 places"):
-        assert table.to_arrow()["a"].to_pylist() == [Decimal("19.99"), Decimal(100) / 3]
+    assert table.to_arrow()["a"].to_pylist() == [Decimal("19.99"), Decimal(100) / 3]
     assert table.to_arrow(1)["a"].type == pa.decimal128(18, 2)
 
 

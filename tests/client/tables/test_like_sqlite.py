@@ -104,9 +104,12 @@ class Library(RuleBasedStateMachine):
                 result = old.update(first, lambda found: replace(found, number=rest[0], slug=rest[1])) is not None
             else:
                 result = getattr(books, call)(first, *rest)
+        except IndexNotReadyError:
+            assert "slug" not in self.ready
+            return
         except KeyExistsError as error:
-            if isinstance(error, UniqueError) and "slug" in self.building:
-                return  # an incomplete index refuses only some duplicates
+            if isinstance(error, UniqueError) and "slug" not in self.ready:
+                return  # only some duplicates are refused without a complete index
             result = "refused"
         try:
             expected = self._write_sql(call, first, *rest)
@@ -188,7 +191,7 @@ class Library(RuleBasedStateMachine):
         terms = [(f"{column} IS ?", value) for column, value in zip(columns, prefix, strict=False)]
         bounds = {}
         for column in columns[len(prefix) :][:1]:
-            for bound, term in (("start", f"{column} >= ?"), ("end", f"coalesce({column} < ?, 1)")):
+            for bound, term in (("start", f"{column} >= ?"), ("end", f"{column} < ?")):
                 bounds[bound] = data.draw(st.none() | VALUES[column])
                 terms += [(term, bounds[bound])] * (bounds[bound] is not None)
         expected = self._matching(name, terms, reverse)
@@ -221,7 +224,6 @@ class Library(RuleBasedStateMachine):
 
 
 @pytest.mark.thorough
-@pytest.mark.filterwarnings("ignore::flaredb.errors.TableWarning")
 @pytest.mark.parametrize(
     "examples", [12, pytest.param(100, marks=pytest.mark.nightly), pytest.param(1000, marks=pytest.mark.soak)]
 )

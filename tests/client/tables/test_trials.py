@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import warnings
 from dataclasses import field, make_dataclass, replace
 from datetime import datetime
 from itertools import count
@@ -13,7 +12,7 @@ import pytest
 
 import flaredb
 from flaredb.client.tables import sync_rows, sync_trial
-from flaredb.errors import CodecError, TableError, TableWarning, UniqueError
+from flaredb.errors import CodecError, TableError, UniqueError
 from tests.client.tables.test_changes import one_batch
 from tests.client.tables.test_contract import (
     AWARE,
@@ -29,13 +28,13 @@ from tests.client.tables.test_contract import (
     program,
     to_grams,
 )
-from tests.marks import conflicts_with_itself
+from tests.rivals import as_rival
 
 MASS, TO_MASS = ("mass", int, 0), {"mass": TO_GRAMS["grams"], "kilos": None}
 DOUBLED = {"kilos": lambda row: row["kilos"] * 2}
 
 
-def test_no_write_raises_the_version_if_the_upgrade_fails_on_most_rows(db):
+def test_no_write_raises_the_version_if_the_upgrade_fails_on_a_row(db):
     old, kind = program(db, [KILOS])
     old.put_many(map(kind, range(120)))
     (new, kind), stored = program(db, [GRAMS], {"grams": lambda row: 1 // (row["id"] < 59)}), list(db.scan())
@@ -51,16 +50,17 @@ def test_no_write_raises_the_version_if_the_upgrade_fails_on_most_rows(db):
             call(new.within(txn))
     assert list(db.scan()) == stored
     old.delete_range(start=60)
-    with pytest.raises(CodecError, match="keeps version 1"):
-        new.build_indexes()
-    with pytest.warns(TableWarning, match=r"although 1 of 60 rows do not fit.*row \(59\)"):
-        new.put(kind(500))
-    new.put(kind(501))
-    assert len(new.check().problems) == 1
+    for call in (new.build_indexes, lambda: new.put(kind(500))):
+        with pytest.raises(CodecError, match=r"row \(59\).*keeps version 1"):
+            call()
+    assert len(list(old.scan())) == 60
+    new.delete(59)
+    new.put(kind(500))
+    assert new.check()
 
 
 @pytest.mark.parametrize("timeout", [None, 1000])
-def test_a_write_ends_its_trial_in_time_and_a_build_tries_all_rows(db, monkeypatch, timeout):
+def test_a_write_without_time_for_all_rows_leaves_the_version_to_a_build(db, monkeypatch, timeout):
     def slow_clock(trial, *given):
         init(trial, *given)
         trial._now_ms = count(trial._now_ms(), 2500 if timeout else 50).__next__
@@ -74,8 +74,11 @@ def test_a_write_ends_its_trial_in_time_and_a_build_tries_all_rows(db, monkeypat
     new, kind = program(db, [GRAMS], {"grams": lambda row: 1 // (299 - row["id"])})
     with pytest.raises(CodecError, match="keeps version 1"):
         new.build_indexes()
-    with pytest.warns(TableWarning, match=r"only 1\d\d rows"), db.transaction() as txn:
+    with db.transaction() as txn, pytest.raises(TableError, match=r"only 1\d\d rows: call build_indexes"):
         new.within(txn).put(kind(500), timeout=timeout)
+    old.delete(299)
+    new.build_indexes()
+    new.put(kind(500))
     assert new.get(500) == kind(500)
 
 
@@ -87,7 +90,7 @@ def test_the_new_release_deletes_and_replaces_the_rows_that_its_upgrade_cannot_t
         new.put(kind(0, 5, "0"))
     new.delete(0)
     new.delete_many([1])
-    with pytest.raises(TableError, match="half way"), db.transaction() as txn, pytest.raises(UniqueError):
+    with db.transaction() as txn, pytest.raises(UniqueError):
         new.within(txn).put(kind(2, 5, "3"))
     assert old.check() == flaredb.TableCheck(2, {"kilos": 2, "note": 2}, [], [])
     new.put(kind(2, 5, "2"))
@@ -107,25 +110,18 @@ def test_the_new_release_deletes_a_row_that_its_upgrade_makes_a_duplicate(db):
 def test_a_release_can_fill_the_field_of_a_new_unique_index_row_by_row(db, first):
     new, kind = program(db, [GRAMS], {"grams": lambda _: 0}, indexes={"grams": flaredb.Unique("grams")})
     assert new.check_upgrade().problems
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        new.put(kind(9, 9))
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        new.put(kind(2, 1))
+    new.put(kind(2, 1))
     new.build_indexes()
-    assert new.check().entries == {"grams": 3}
+    assert new.check().entries == {"grams": 2}
 
 
-def test_duplicates_in_a_new_index_stop_neither_a_write_of_the_same_version_nor_a_rewrite(db):
+def test_duplicates_in_a_new_index_do_not_stop_a_rewrite(db):
     old, kind = program(db, [NOTE])
     old.put_many([kind(1, "a"), kind(2, "a")])
-    same, kind = program(db, [NOTE], indexes=(indexes := {"note": flaredb.Unique("note")}))
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        same.put(kind(3, "a"))
-    new, _ = program(db, [NOTE], {}, indexes=indexes)
-    with pytest.warns(TableWarning, match="not enforced yet"):
-        new.rewrite("number", lambda it: replace(it, note=str(it.id)))
+    new, _ = program(db, [NOTE], {}, indexes={"note": flaredb.Unique("note")})
+    new.rewrite("number", lambda it: replace(it, note=str(it.id)))
     new.build_indexes()
-    assert new.check().entries == {"note": 3}
+    assert new.check().entries == {"note": 2}
 
 
 def test_changing_values_stop_a_write_and_are_saved_by_a_build_even_after_a_crash(db, first):
@@ -154,11 +150,13 @@ def test_a_class_that_reads_other_index_values_is_tried_for_duplicates(db):
 @pytest.mark.parametrize(("fields", "text"), [([], "lacks the field at"), ([("at", datetime)], "has naive datetimes")])
 def test_an_index_that_the_release_could_not_use_is_reported(db, fields, text):
     old, kind = program(db, [("at", datetime)], indexes={"at": "at"})
-    old.put_many([kind(1, AWARE), kind(2, NAIVE if fields else AWARE)])
-    new, _ = program(db, fields, {})
+    old.put_many([kind(1, AWARE), kind(2, AWARE)])
+    new, _ = program(db, fields, {"at": lambda row: NAIVE if row["id"] == 2 else AWARE} if fields else {})
     assert text in new.check_upgrade().problems[0]
-    with pytest.warns(TableWarning, match=text):
-        new.build_indexes()
+    with pytest.raises(TableError, match=text):
+        new.delete(9)
+    assert old.count() == 2
+    new.build_indexes()
     new.drop_index("at")
     assert new.check_upgrade()
 
@@ -196,11 +194,11 @@ def test_redefine_takes_saved_rows_that_a_further_version_corrects(db, first):
     assert [(each.grams, each.note) for each in other.scan()] == [(1500, "old"), (2500, "old")]
 
 
-@conflicts_with_itself
 def test_redefine_notices_a_row_that_is_saved_after_its_trial(db, first, monkeypatch):
     (one, kind), store = program(db, [GRAMS], TO_GRAMS), sync_rows.store_definition
     one.build_indexes()
-    monkeypatch.setattr(sync_rows, "store_definition", lambda *given: one.put(kind(9, 7)) or store(*given))
+    put = as_rival()(one.put)
+    monkeypatch.setattr(sync_rows, "store_definition", lambda *given: put(kind(9, 7)) or store(*given))
     with pytest.raises(CodecError, match=r"row \(9\)"):
         program(db, [MASS], TO_MASS)[0].redefine()
     assert one.get(9).grams == 7
@@ -223,7 +221,7 @@ FAVORITES, LIKES = ("favorites", int), ("likes", int, 0)
 @pytest.mark.parametrize(
     ("before", "value", "after", "upgrade", "lost"),
     [
-        (FAVORITES, 250, [LIKES], None, "favorites"),
+        ((*FAVORITES, 0), 250, [LIKES], None, "favorites"),
         (FAVORITES, 250, [LIKES], {}, "favorites"),
         (FAVORITES, 250, [("token", UUID, field(default_factory=uuid4))], {}, "favorites"),
         (FAVORITES, 250, [LIKES], {"hearts": lambda row: row["favorites"], "favorites": None}, "hearts"),
@@ -240,15 +238,20 @@ FAVORITES, LIKES = ("favorites", int), ("likes", int, 0)
         (FAVORITES, 250, [LIKES, NOTE], lambda row: {"id": row["id"], "likes": 2 * row["favorites"]}, None),
     ],
 )
-def test_a_trial_warns_of_a_stored_value_that_would_read_as_a_default(db, before, value, after, upgrade, lost):
+def test_a_stored_value_that_would_read_as_a_default_fails_a_trial(db, before, value, after, upgrade, lost):
     old, kind = program(db, [before])
     old.put(kind(1, value))
-    new, _ = program(db, after, *[upgrade] * (upgrade is not None))
+    (new, _), stored = program(db, after, *[upgrade] * (upgrade is not None)), list(db.scan())
+    text = f"has a value of {lost} that nothing reads"
     for check in (new.check_upgrade, new.check):
-        with warnings.catch_warnings(record=True, action="always", category=TableWarning) as caught:
-            warnings.filterwarnings("ignore", ".*default_factory")
-            assert check(), "the field may be dropped on purpose"
-        assert [f"value of {lost} in 1 of the rows" in str(each.message) for each in caught] == [True] * bool(lost)
+        assert [text in each for each in check().problems if "default_factory" not in each] == [True] * bool(lost)
+    if not lost:
+        new.build_indexes()
+    elif upgrade is not None:
+        for call in (new.build_indexes, new.redefine, lambda: new.rewrite("save"), lambda: new.update(1, replace)):
+            with pytest.raises(CodecError, match=f"({text}|default_factory).* keeps version 1"):
+                call()
+        assert list(db.scan()) == stored
 
 
 def test_a_value_that_an_alias_reads_is_not_lost(db):
@@ -262,7 +265,7 @@ def test_a_value_that_an_alias_reads_is_not_lost(db):
 
 
 @pytest.mark.parametrize("upgrades", [{}, {2: {}}, {2: {"tags": lambda row: row["tags"]}}])
-def test_a_model_that_converts_an_earlier_type_works_in_any_version(db, upgrades):
+def test_a_model_that_converts_an_earlier_type_writes_only_in_a_new_version(db, upgrades):
     pydantic = pytest.importorskip("pydantic")
 
     class Post(pydantic.BaseModel):
@@ -278,7 +281,8 @@ def test_a_model_that_converts_an_earlier_type_works_in_any_version(db, upgrades
     old.put(kind(1, "a,b"))
     new = db.table("it", Post, key="id", version=len(upgrades) + 1, upgrades=upgrades)
     assert new.get(1).tags == ["a", "b"]
-    with pytest.warns(TableWarning, match="stored as str"):
+    with pytest.raises(TableError, match="stored as str"):
         new.build_indexes()
+    new = db.table("it", Post, key="id", version=len(upgrades) + 2, upgrades=upgrades | {len(upgrades) + 2: {}})
     new.put(Post(id=2, tags=["c"]))
     assert [post.tags for post in new.scan()] == [["a", "b"], ["c"]]

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
-from itertools import product
+from operator import is_
 from typing import Any
 from uuid import UUID
 
@@ -18,7 +18,8 @@ import msgspec
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, TableError, UniqueError
+from flaredb.client.core.errors import CodecError, TableError, TransactionTooLargeError, UniqueError
+from flaredb.client.core.txn.state.write_buffer import PAIR_OVERHEAD_BYTES
 from flaredb.model.table_keys import COMPLEMENT
 from flaredb.model.table_keys import shown_key as shown_key
 from flaredb.model.table_keys import values_of as values_of
@@ -34,6 +35,9 @@ VERSION = "flaredb_version"
 Row = dict[str, Any]
 """A record as plain JSON."""
 
+Defaults = dict[str, dict[str, Any]]
+"""By the name of a field, and then by the path within it, as in ``Field.encodings``."""
+
 Encoding = str | dict[str, int]
 """Of bytes "base64", "hex" or "utf8"; of an enum the numbers of its members; empty if a serializer decides."""
 
@@ -43,6 +47,7 @@ TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, flo
 _OWN_PARTS = {"str": str, "int": int, "bool": bool}
 """A value of these types is the same in a row and in a key."""
 
+_NONE = pack_part(None)
 _VERSION = re.compile(rb"\[\s*(\d{1,20})\s*,")
 _UNVERSIONED = msgspec.json.Decoder(dict)
 _VERSIONED = msgspec.json.Decoder(tuple[int, Row])
@@ -116,7 +121,7 @@ class Field(Struct, frozen=True, omit_defaults=True):
     """A row without this field cannot be read."""
 
     default: Any = UNSET
-    """UNSET also while classes disagree. A row then omits a field that is not required, and each reads its own."""
+    """The constant one with which the field was added. Releases before 0.12 store the latest, or UNSET if unclear."""
 
     choices: tuple[Any, ...] = ()
     """The values of an enum or Literal."""
@@ -148,6 +153,30 @@ class Field(Struct, frozen=True, omit_defaults=True):
     provisional: bool = False
     """An import has made it of a column without values. Until a row has one, a later import may change its type."""
 
+    absent: dict[str, Any] = {}
+    """By path: the defaults with which nested fields were added, and the field itself if ``default`` does not tell."""
+
+    latest: Any = UNSET
+    """The default of a later class, if it is not ``default``."""
+
+    retired: bool = False
+    """It is required, but a class has written without it, and had no new field in its place."""
+
+    @property
+    def first_defaults(self) -> dict[str, Any]:
+        """By path: what a stored row has where it lacks a value."""
+        return self.absent if self.default is UNSET else {"": self.default} | self.absent
+
+    @property
+    def first_default(self) -> Any:
+        """What a stored row has if it lacks the field; UNSET if only a class can tell."""
+        return self.absent.get("", self.default)
+
+    @property
+    def new_default(self) -> Any:
+        """What a new row gets if no value is given; UNSET if only a class can tell."""
+        return self.default if self.latest is UNSET else self.latest
+
     @property
     def type_name(self) -> str:
         """The type, for people."""
@@ -162,6 +191,9 @@ class StoredUpgrade(Struct, frozen=True, omit_defaults=True):
     removes: tuple[str, ...] = ()
     whole: bool = False
     """It is a function of the whole row. Then ``sets`` has only the fields that are new in the class, or retyped."""
+
+    defaults: Defaults = {}
+    """The first defaults of the version before, where this version's are others."""
 
     def __str__(self) -> str:
         """Upgrades with the same text count as the same."""
@@ -246,6 +278,31 @@ class Job(Struct):
         return self.start >= self.end
 
 
+class Room:
+    """What one transaction can hold of the entries for ``Each``, which may be thousands of times their row's size."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self.taken_bytes = 0
+
+    def give_back(self, entries: set[bytes], key: bytes) -> None:
+        """Stop counting entries that are stored already."""
+        self.taken_bytes -= sum(map(len, entries)) + len(entries) * (len(key) + PAIR_OVERHEAD_BYTES)
+
+    def take(self, size_bytes: int, layout: Layout, key: bytes, field: str) -> None:
+        """Count entries before they are built. Errors: TransactionTooLargeError."""
+        self.taken_bytes += size_bytes
+        if self.taken_bytes > self.limit_bytes:
+            raise TransactionTooLargeError(
+                f"with the index entries for the field {field} of row {shown_key(key)} of table {layout.name!r}, "
+                "this write",
+                self.taken_bytes,
+                self.limit_bytes,
+                "client option transaction_bytes_max; write fewer rows or items, or index shorter fields with them",
+                key=layout.rows + key,
+            )
+
+
 class Layout:
     """The keys of one table. A primary key is packed, and without the prefix ``rows``."""
 
@@ -286,38 +343,50 @@ class Layout:
         """The version of the class that wrote a stored value, and its row. Errors: CodecError."""
         try:
             return _VERSIONED.decode(data) if data.startswith(b"[") else (1, _UNVERSIONED.decode(data))
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
     def json_of(self, key: bytes | None, data: bytes) -> bytes:
         """The row in a stored value that has a version, still as JSON. Errors: CodecError."""
         try:
             return bytes(_VERSIONED_JSON.decode(data)[1])
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise self.unfit(key, f"does not decode: {error}") from error
 
-    def entries(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
-        """The stored keys of a row's entries; their value is ``key``. Errors: CodecError."""
+    def entries(self, index: StoredIndex, key: bytes, row: Row, room: Room | None = None) -> list[bytes]:
+        """The stored keys of a row's entries; their value is ``key``. Errors: CodecError; those of ``room``."""
         try:
             entry, is_unique = _index_stem(self.stem, index.name, index.version), index.unique
             for column in index.columns:
                 if column.each:
-                    return self._entries_of_items(index, key, row)
+                    return self._entries_of_items(index, key, row, entry, room)
                 entry += column.packed(row)
                 is_unique = is_unique and row[column.name] is not None
             return [entry if is_unique else entry + key]
+        except TransactionTooLargeError:
+            raise
         except (TypeError, ValueError) as error:
             raise self.unfit(key, f"does not fit the index {index.name!r}: {error}") from None
 
-    def _entries_of_items(self, index: StoredIndex, key: bytes, row: Row) -> list[bytes]:
-        stem, found = self.entries_of(index), product(*[column.parts(row) for column in index.columns])
-        return [stem + pack(each) + (b"" if index.unique and None not in each else key) for each in found]
+    def _entries_of_items(
+        self, index: StoredIndex, key: bytes, row: Row, head: bytes, room: Room | None
+    ) -> list[bytes]:
+        """``head``: what the entries have before the item."""
+        at, listed = next((at, column) for at, column in enumerate(index.columns) if column.each)
+        tail = b"".join([column.packed(row) for column in index.columns[at + 1 :]])
+        items = dict.fromkeys(map(pack_part, listed.parts(row)))
+        is_unique = index.unique and all(row[column.name] is not None for column in index.columns)
+        end = tail if is_unique else tail + key
+        if room is not None:
+            size_bytes = len(items) * (len(head) + len(end) + len(key) + PAIR_OVERHEAD_BYTES) + sum(map(len, items))
+            room.take(size_bytes, self, key, listed.name)
+        return [head + item + (tail + key if item == _NONE else end) for item in items]
 
-    def entries_if_any(self, index: StoredIndex, key: bytes, row: Row | None) -> list[bytes]:
-        """Like entries, for a row that may be older than the index."""
+    def entries_if_any(self, index: StoredIndex, key: bytes, row: Row | None, room: Room | None = None) -> list[bytes]:
+        """Like entries, for a row that may be older than the index. It has none if they do not fit it or ``room``."""
         try:
-            return [] if row is None else self.entries(index, key, row)
-        except CodecError:
+            return [] if row is None else self.entries(index, key, row, room)
+        except CodecError, TransactionTooLargeError:
             return []
 
     def duplicate(self, index: StoredIndex, entry: bytes, holder: bytes, key: bytes) -> UniqueError:
@@ -330,6 +399,11 @@ class Layout:
         error.index = index.name
         return error
 
+    def keyless(self, key: bytes, column: Column) -> CodecError:
+        """The error for a new row with None in its key."""
+        why = "tables do not assign keys, so give each record a value, such as db.new_id()"
+        return self.unfit(key, f"has None in the key field {column.name}: {why}")
+
     def unfit(self, key: bytes | None, why: str) -> CodecError:
         """The error for a row that cannot be used. A watch does not know the key, and adds it."""
         if key is None:
@@ -340,6 +414,27 @@ class Layout:
 def defaults_of(indexes: Iterable[StoredIndex]) -> Row:
     """What the indexed fields hold in a row that lacks them."""
     return {c.name: c.default for index in indexes for c in index.columns if c.default is not msgspec.UNSET}
+
+
+def filled(row: Row, defaults: Defaults) -> Row:
+    """A row with those defaults that it lacks; the same object if it has them all."""
+    for name, paths in defaults.items():
+        for path in sorted(paths):  # an object comes before its fields
+            row = _filled(row, [name, *path.split(".")] if path else [name], paths[path])
+    return row
+
+
+def _filled(value: Any, steps: list[str], default: Any) -> Any:
+    if isinstance(value, list):
+        items = [_filled(item, steps, default) for item in value]
+        return value if all(map(is_, items, value, strict=True)) else items
+    if not isinstance(value, dict):
+        return value
+    if len(steps) == 1:
+        return value if steps[0] in value else value | {steps[0]: default}
+    names = value.keys() if steps[0] == "*" else value.keys() & steps[:1]
+    changed = {name: new for name in names if (new := _filled(value[name], steps[1:], default)) is not value[name]}
+    return value | changed if changed else value
 
 
 def encode_row(version: int, row: Row) -> bytes:

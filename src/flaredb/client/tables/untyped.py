@@ -50,6 +50,9 @@ class StoredTable(Declaration[VersionedRow]):
     def check_version(self, version: int) -> None:
         """It can use every version."""
 
+    def check_meaning(self, definition: Definition, columns: tuple[Column, ...]) -> None:
+        """It takes values as they are stored."""
+
     def upgraded(self, key: bytes | None, *_arguments: Any, **_named: Any) -> Row:
         """Errors: CodecError, which leaves a row that can be deleted."""
         raise self.layout.unfit(key, "can be upgraded only by the application")
@@ -96,8 +99,8 @@ class StoredRows(Rows[VersionedRow]):
         change = self.changes[key]
         change.version, change.new = None if version == self.definition.version else version, row
 
-    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, None]:
-        return self._layout.row(key, data), None
+    def _upgraded(self, key: bytes, data: bytes) -> tuple[Row, None, None]:
+        return self._layout.row(key, data), None, None
 
     async def _admit(self, *_arguments: Any, **_named: Any) -> None:
         version, changes = self.definition.version, self.changes.values()

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import nullcontext, suppress
 from contextvars import copy_context
 from datetime import timedelta
 from functools import partial
 from itertools import count, starmap, tee
-from operator import methodcaller
 from typing import Any, Literal, Unpack, overload
 
 from flaredb.client.calls.aio_paging import read_page
-from flaredb.client.calls.usage import checked_pairs, warns_of_lone_start
+from flaredb.client.calls.usage import checked_pairs, refuses_lone_bound
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import (
     ConflictError,
@@ -23,14 +21,22 @@ from flaredb.client.core.errors import (
     ValueTooLargeError,
     shown,
 )
-from flaredb.client.core.limits import Timeout, check_deleted_range, check_exact_ttl, check_number, in_seconds
-from flaredb.client.core.results import REQUIRED, or_default
+from flaredb.client.core.limits import (
+    Timeout,
+    check_deleted_range,
+    check_deleted_tuples,
+    check_exact_ttl,
+    check_number,
+    in_seconds,
+)
+from flaredb.client.core.results import REQUIRED, SwapResult, or_default
 from flaredb.client.pages import Page
 from flaredb.client.runtime.clock import now_ms, now_s
 from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
 from flaredb.client.views.dict_syntax import AsyncTypedDictReads, AsyncTypedDictWrites
 from flaredb.client.views.joining import client_of
 from flaredb.model.errors import TIMEOUT_SENTENCE
+from flaredb.tuples import unpack
 
 Ttl = float | timedelta
 
@@ -84,6 +90,7 @@ class TypedReads[K, V](AsyncTypedDictReads[K, V]):
         left: float | None = await self._calls.ttl(self._coding.name(key), timeout=timeout)
         return left
 
+    @refuses_lone_bound
     async def count(
         self,
         start: K | None = None,
@@ -129,6 +136,7 @@ class TypedReads[K, V](AsyncTypedDictReads[K, V]):
         **raw: Unpack[RawOptions],
     ) -> AsyncIterator[K]: ...
 
+    @refuses_lone_bound
     def scan(
         self,
         start: K | None = None,
@@ -185,7 +193,7 @@ class _Attempts:
     """The attempts of a call that repeats compare-and-swap. Only a ``timeout`` of the call itself limits them."""
 
     def __init__(self, calls: Any, name: bytes, timeout: Timeout) -> None:
-        self._is_database = hasattr(calls, "_repeated")
+        self.is_database = hasattr(calls, "_repeated")
         self._name = name
         self._timeout = None if timeout is None else in_seconds(timeout)
         self._began_s = now_s()
@@ -196,14 +204,14 @@ class _Attempts:
     @property
     def timeout(self) -> float | None:
         """For the next call. A raw swap keeps the whole timeout, because nothing can settle one that is cut short."""
-        if self._timeout is None or not self._is_database:
+        if self._timeout is None or not self.is_database:
             return self._timeout
         return max(min(SWAP_S_MIN, self._timeout), self._began_s + self._timeout + self._function_s - now_s())
 
     @property
     def needs_transaction(self) -> bool:
         """True if the call is to go on by ``in_transaction``."""
-        return self._is_database and self._lost >= SWAPS_MAX
+        return self.is_database and self._lost >= SWAPS_MAX
 
     def call[T](self, change: Callable[[T], T], old: T) -> T:
         """Call the program's function."""
@@ -213,7 +221,7 @@ class _Attempts:
         return new
 
     async def update_in_transaction(self, view: Any, key: Any, change: Callable[[Any], Any], ttl: Ttl | None) -> Any:
-        """The program knows of no transaction, so that must not retry its errors, limit its time, or warn it."""
+        """The program knows of no transaction, so that must not retry its errors, or limit its time or writes."""
         outside, calls = copy_context(), count()
 
         def guarded(deadline: Deadline, old: Any) -> Any:
@@ -286,7 +294,7 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         """Remove many keys. On a raw client that is not atomic."""
         await self._calls.delete_many(self._coding.names(keys), timeout=timeout, **raw)
 
-    @warns_of_lone_start
+    @refuses_lone_bound
     async def delete_range(
         self,
         start: K | None = None,
@@ -300,14 +308,17 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> None:
         """Remove the keys of [start, end), or those with a prefix; never any outside the view.
 
-        An empty prefix or ``end`` and a range without bounds raise a ValueError. ``everything=True`` empties the view.
-        ``in_batches``: in many transactions, as the database does it. A single positional argument is ``start``, and
-        gets a UsageWarning.
+        An empty prefix or bound and a range without bounds raise a ValueError. ``everything=True`` empties the view.
+        ``in_batches``: in many transactions, as the database does it. A lone positional bound raises TypeError.
         """
         low, high, stem = self._coding.bounds(start, end, prefix)
         check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
+        if self._coding.has_tuple_keys:
+            whole, first, last = (None if key is None else unpack(key) for key in (stem, low, high))
+            check_deleted_tuples(whole or (), first, last)
         options = dict(raw, everything=everything and not self.prefix, in_batches=in_batches, timeout=timeout)
-        await self._calls.delete_range(*self._coding.range(start, end, prefix), **options)
+        low, high = self._coding.range(start, end, prefix)
+        await self._calls.delete_range(low or None, high, **options)
 
     async def expire(self, key: K, ttl: Ttl | None, *, timeout: Timeout = None) -> bool:
         """Make a key expire after ``ttl``, or never if that is None. Returns False if the key is missing."""
@@ -388,6 +399,10 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     ) -> V | None:
         """Write ``change(value)`` in place of the value, and return it. None stands for no value.
 
+        The value keeps its expiry unless ``ttl`` is given. In JSON and MessagePack, it also keeps the stored fields
+        that the codec's class does not know. A change of a list whose items have such fields raises CodecError, unless
+        it only appends.
+
         ``change`` is called again whenever another client has written the key meanwhile, so it must have no side
         effects. Errors: TypeError if it modifies the value in place and returns None, which is usually a missing
         ``return``. That is allowed if it has emptied the value.
@@ -395,20 +410,32 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         coding, name = self._coding, self._coding.new_name(key)
         attempts = _Attempts(self._calls, name, timeout)
         async with self._as_one_call():
-            before = await self._read_to_change(name, {"timeout": timeout})
+            if attempts.is_database:
+                before, expires_ms = await self._calls._get_with_expiry(name, timeout)
+            else:
+                before, expires_ms = await self._read_to_change(name, {"timeout": timeout}), None
             while not attempts.needs_transaction:
                 old = coding.value(name, before)
+                as_read = coding.as_read(old)
                 value = attempts.call(change, old)
                 if value is None and old and coding.data(name, old) != coding.data(name, coding.value(name, before)):
                     raise TypeError(
                         "the function has changed the value, but returned None, which removes it: return the value"
                     )
-                data = coding.data(name, value)
-                swapped = await self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=attempts.timeout)
+                is_same_kind = type(value) is type(old)
+                data = None if value is None else coding.changed(name, before, as_read if is_same_kind else None, value)
+                if ttl is None and before is not None and data is not None:
+                    if expires_ms is not None and await self._calls._swap_as_read(
+                        name, before, data, expires_ms, attempts.timeout
+                    ):
+                        return value
+                    swapped = await self._swap_keeping_expiry(name, before, data, None, {"timeout": attempts.timeout})
+                else:
+                    swapped = await self._calls.compare_and_swap(name, before, data, ttl=ttl, timeout=attempts.timeout)
                 if swapped:
                     return value
                 attempts.note_lost()
-                before = swapped.previous
+                before, expires_ms = swapped.previous, None
         updated: V | None = await attempts.update_in_transaction(self, key, change, ttl)
         return updated
 
@@ -518,14 +545,14 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
         async with self._as_one_call():
             while not attempts.needs_transaction:
                 before = await self._read_to_change(name, options)
-                value = operand
+                value, as_read = operand, None
                 if before is not None:
                     old = self._coding.value(name, before)
                     if type(old) is not type(operand):
                         kinds = f"{type(old).__name__}, not {type(operand).__name__}"
                         raise RequestRefusedError(f"the value of key {shown(name)} is {kinds}", key=name)
-                    value = combine(old, operand)
-                data = self._coding.encoded(name, value)
+                    value, as_read = combine(old, operand), self._coding.as_read(old)
+                data = self._coding.changed(name, before, as_read, value)
                 if await self._swap_keeping_expiry(name, before, data, ttl, dict(options, timeout=attempts.timeout)):
                     return data
                 attempts.note_lost()
@@ -536,16 +563,12 @@ class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
 
     async def _swap_keeping_expiry(
         self, name: bytes, before: bytes | None, data: bytes, ttl: Ttl | None, options: dict[str, Any]
-    ) -> bool:
+    ) -> SwapResult:
         """Compare and swap, where ``ttl`` applies only if there was no value."""
         calls, cf, timeout = self._calls, options.get("cf"), options["timeout"]
-        if before is not None and hasattr(calls, "_repeated"):  # a database, whose single swap would not keep it
-            swap = methodcaller("compare_and_swap", name, before, data, ttl, keeps_expiry=True)
-            return bool(await calls._repeated(swap, timeout, cf))
-        if before is not None:
-            ttl = await calls.ttl(name, timeout=timeout) if cf in (None, "default") else None
-            ttl = None if ttl == math.inf else ttl
-        return bool(await calls.compare_and_swap(name, before, data, ttl=ttl, **options))
+        swap = calls._operations.compare_and_swap(name, before, data, ttl, cf, timeout, keeps_expiry=before is not None)
+        result: SwapResult = await calls._change(swap, timeout)
+        return result
 
     def _as_one_call(self) -> Any:
         """A block of several calls, between which a transaction takes no others."""

@@ -15,6 +15,7 @@ from flaredb.client.core.txn.state.adds import Summing, cannot_add, decimal_sum
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.model.modify import INTEGER_MAX, Action
 from flaredb.tuples import pack
+from flaredb.values.checks import Checked
 from flaredb.values.errors import ChangedError
 
 if TYPE_CHECKING:
@@ -62,6 +63,11 @@ class Coding[K, V]:
         stem = prefix.encode() if isinstance(prefix, str) else as_bytes(prefix, "the prefix")
         return Coding(self.codec if codec is None else codec_of(codec), self.prefix + stem)
 
+    @property
+    def has_tuple_keys(self) -> bool:
+        """True for the codecs of ``tuple_keys``."""
+        return self.codec.encode_key is pack
+
     # ------------------------------------------------------------ to bytes
 
     def name(self, key: K) -> bytes:
@@ -85,14 +91,18 @@ class Coding[K, V]:
 
     def encoded(self, name: bytes, value: V) -> bytes:
         """The stored value. Errors: CodecError if it could not be read back."""
+        codec, check = self.codec, self.codec.check_value
         try:
-            data = self.codec.encode_value(value)
+            data = codec.encode_value(value)
         except ChangedError as error:
             raise _unreadable("the value for key", name, b"", error) from error
         try:
-            read = self.codec.decode_value(data)
-            if self.codec.check_value is not None:
-                self.codec.check_value(value, read)
+            if type(check) is Checked and check.decode is codec.decode_value and check.encode == codec.encode_value:
+                check.check(value, data)
+            else:
+                read = codec.decode_value(data)
+                if check is not None:
+                    check(value, read)
         except Exception as error:
             raise _unreadable("the value for key", name, data, error) from error
         return data
@@ -100,6 +110,27 @@ class Coding[K, V]:
     def data(self, name: bytes, value: V | None) -> bytes | None:
         """Like encoded, where None stands for no value."""
         return None if value is None else self.encoded(name, value)
+
+    def as_read(self, value: V | None) -> bytes | None:
+        """What would be stored for a value that was just read; None if it has no fields, or cannot be written."""
+        if value is None or isinstance(value, str | bytes | int | float):
+            return None
+        try:
+            return self.codec.encode_value(value)
+        except Exception:
+            return None
+
+    def changed(self, name: bytes, before: bytes | None, as_read: bytes | None, value: V) -> bytes:
+        """Like encoded, with the fields of ``before`` that the codec's class does not know. Errors: CodecError."""
+        data = self.encoded(name, value)
+        if before is None or as_read is None or as_read == before:
+            return data
+        from flaredb.client.unknown_fields import encoded_with_unknown  # here, because few programs need it
+
+        try:
+            return encoded_with_unknown(before, as_read, data, self.codec.decode_value, "the codec's class")
+        except CodecError as error:
+            raise _codec_error(f"the value of key {shown(name)} cannot be changed: {error}", name, before) from error
 
     def row(self, key: K, value: V) -> tuple[bytes, bytes]:
         """The stored pair. Errors: CodecError if it could not be read back."""
@@ -115,7 +146,7 @@ class Coding[K, V]:
         low, high, stem = self.bounds(start, end, prefix)
         first = self.prefix + (stem or b"")
         # The NUL that ends a part of a tuple is one inside the part if 0xff follows. No part begins with 0xff.
-        is_part = self.codec.encode_key is pack and first.endswith(b"\x00")
+        is_part = self.has_tuple_keys and first.endswith(b"\x00")
         bounds = self.prefix + (low or b""), self.prefix + high if high else b""
         low, high = overlap(bounds, (first, first + b"\xff" if is_part else prefix_end(first)))
         return low, high or None
