@@ -221,7 +221,8 @@ class Declaration[R]:
         return tuple(replace(f, absent=f.absent | found[f.name]) if f.name in found else f for f in fields)
 
     def _compare_defaults(self, stored: Definition) -> None:
-        kind, names, defaults = self.records.kind, {field.name for field in stored.fields}, Defaults()
+        kind: Any = self.records.kind
+        names, defaults = {field.name for field in stored.fields}, Defaults()
         own, upgrades = declared_defaults(kind), stored.upgrades
         self.is_unrecorded = stored.version == self.versions.current and not own.keys() <= names
         if stored.version < self.versions.current:

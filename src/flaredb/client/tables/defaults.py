@@ -39,7 +39,7 @@ def _walk(annotation: Any, path: tuple[str, ...], outer: tuple[Any, ...]) -> Ite
         yield from _walk(arguments[1], (*path, "*"), outer)
     elif isinstance(kind, type) and (fields := annotated_fields(kind)):
         with suppress(Exception):  # a class that no table could have, such as one that is stored as an array
-            records = record_type(kind)
+            records: RecordType[Any] = record_type(kind)
             for own, field in zip(records._fields.values(), records.stored_fields(), strict=True):
                 if is_stored(kind, field.name) and (field.default is not UNSET or callable(own.factory)):
                     yield (*path, field.name), _as_stored(records, field, own.default)
