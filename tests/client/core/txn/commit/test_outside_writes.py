@@ -220,11 +220,12 @@ async def test_tasks_of_the_function_are_refused_only_while_it_runs():
         await event.wait()
         await db.increment(b"n")
 
-    async def work(_):
+    async def work(txn):
         began.set()
         await earlier
         with refused:
             await asyncio.gather(db.increment(b"n"))
+        await txn.rollback()  # a commit would end the refusal too
         return asyncio.create_task(write_after(ended))
 
     async with AsyncMemoryDatabase() as db:
