@@ -34,7 +34,7 @@ class Change(NamedTuple):
     def is_enum_value(self) -> bool:
         """True if a model is configured to hold the value of this member."""
         config = getattr(self.owner, "model_config", {})
-        return isinstance(self.given, Enum) and config.get("use_enum_values") and self.given.value == self.read
+        return isinstance(self.given, Enum) and bool(config.get("use_enum_values") and self.given.value == self.read)
 
 
 Found = Iterator[tuple[int, Change]]

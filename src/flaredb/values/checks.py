@@ -14,7 +14,7 @@ from msgspec import UNSET, inspect
 
 from flaredb.model.limits import NESTING_MAX
 from flaredb.values.changes import Change, changes, compare_fields, name_unfit_part
-from flaredb.values.comparing import field_names
+from flaredb.values.comparing import field_names, fields_of
 from flaredb.values.declared import declared_type
 from flaredb.values.errors import ChangedError
 from flaredb.values.formats import decoder, encode_json, encode_msgpack, encode_msgpack_value, to_builtin
@@ -120,7 +120,7 @@ def _is_replaced(given: Any, read: Any) -> bool:
     if type(given) is not type(read):
         if all(isinstance(each, int | float | Decimal) for each in (given, read)):
             return float(given) != float(read)
-        return all(field_names(type(each)) is not None for each in (given, read))
+        return fields_of(given) is not None and fields_of(read) is not None
     if isinstance(given, datetime | time) and given.tzinfo and read.tzinfo:
         return bool(given.replace(tzinfo=None) != read.replace(tzinfo=None))
     if isinstance(given, Mapping | Set) and read:

@@ -40,7 +40,8 @@ def is_deep_json(data: bytes, levels: int = NESTING_MAX) -> bool:
 def check_nesting(value: Any) -> None:
     """Errors: ChangedError, which names the field, if the value is nested too deeply or contains itself."""
     if _is_deep([value], NESTING_MAX):
-        names = field_names(type(value)) or ()
+        kind: Any = type(value)
+        names = field_names(kind) or ()
         fields = value if isinstance(value, Mapping) else {name: getattr(value, name, None) for name in names}
         name = next((name for name, part in fields.items() if _is_deep([part], NESTING_MAX - 1)), None)
         raise too_deep("" if name is None else f"the field {name!s:.40}")
