@@ -13,7 +13,6 @@ import logging
 import select
 import socket
 import sys
-from asyncio import _get_running_loop, _set_running_loop
 from collections import deque
 from collections.abc import Callable
 from contextvars import Context
@@ -24,6 +23,7 @@ from typing import Any, ClassVar
 
 from flaredb.client.runtime.clock import now_s
 from flaredb.client.runtime.green_threads import blocking_poll, has_real_threads, is_in_hub
+from flaredb.rpc import nested_loops
 from flaredb.rpc.descriptors import close_own, is_own, own
 from flaredb.rpc.sockets import NO_SIGNAL
 
@@ -155,8 +155,7 @@ class PollLoop(asyncio.AbstractEventLoop):
 
     def run_once(self, events: Events) -> None:
         """Call back for the events of ``wait``, for timers that are due and for what is ready. Errors are logged."""
-        outer = _get_running_loop()
-        _set_running_loop(self)
+        outer = nested_loops.enter(self)
         try:
             for fd, mask in events:
                 if mask != WRITE and (callback := self._readers.get(fd)) is not None:
@@ -177,7 +176,7 @@ class PollLoop(asyncio.AbstractEventLoop):
                 raise  # the callback may have dropped a call, which only the thread's end would answer
             self.call_exception_handler({"message": "a callback of the client failed", "exception": error})
         finally:
-            _set_running_loop(outer)
+            nested_loops.leave(outer)
 
     # ------------------------------------------------------------ asyncio's interface
 

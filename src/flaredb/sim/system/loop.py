@@ -16,6 +16,7 @@ from contextvars import Context, copy_context
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any
 
+from flaredb.rpc import nested_loops
 from flaredb.sim.system.tcp import Socket
 from flaredb.sim.system.threads import Pool, Thread
 from flaredb.sim.system.transport import Transport
@@ -170,13 +171,12 @@ class Loop(asyncio.AbstractEventLoop):
         if not 0 <= self._wakes_us <= now_us or not self.is_alive:
             return  # an earlier slice has taken its place, or the running one lets the world run
         if self.now_us <= now_us >= process.paused_until_us:
-            before, self.now_us, self._wakes_us = _get_running_loop(), now_us, -1
-            _set_running_loop(self)
+            before, self.now_us, self._wakes_us = nested_loops.enter(self), now_us, -1
             for _ in range(ROUNDS_AT_ONCE):
                 self._run_round()
                 if not self._ready or self.now_us > now_us + SLICE_US or not self.is_alive:
                     break
-            _set_running_loop(before)
+            nested_loops.leave(before)
         timers, self._wakes_us = self._timers, NEVER_US
         while timers and timers[0][2].function is None:
             heappop(timers)
