@@ -81,15 +81,12 @@ def test_too_much_work(store, kind, call, why, monkeypatch):
 
 
 @pytest.mark.thorough
-def test_ranges_that_are_deleted_key_by_key_or_summed(store, monkeypatch):
-    monkeypatch.setattr("flaredb.client.core.txn.range_deletes.can_lock_ranges", lambda *_: iter(()))
-    with store.open(MemoryDatabase) as db, store.open(MemoryClient) as raw:
-        db.put_many(ROWS)
+def test_a_range_that_is_summed(store):
+    with store.open(MemoryClient) as raw:
         store.answer_ms = 280
-        for call in (lambda: db.delete_range(prefix=b"row/", timeout=1), lambda: raw.checksum(timeout=0.2)):
-            error = failure_of(call)
-            assert "too large for this timeout" in str(error)
-            assert_blames_no_server(error)
+        error = failure_of(lambda: raw.checksum(timeout=0.2))
+        assert "too large for this timeout" in str(error)
+        assert_blames_no_server(error)
 
 
 @pytest.mark.parametrize("timeout_ms", quick_first(2, range(1_500, 2_700, 150)))

@@ -65,7 +65,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "log_cache": (RaftStorage, "written", lambda _, storage: len(storage._cache) > 1),
     "bulk_loads": (MemoryEngine, "bulk_load", called),
     "hibernation": (sleep, "_hibernate", called),
-    "lease_reads": (rounds, "confirm_by_lease", lambda _, peer: peer.reads.counts.by_lease),
+    "lease_reads": (rounds, "confirm_by_lease", lambda _, peer, _clocks: peer.reads.counts.by_lease),
     "shared_entries": (write, "_propose", lambda _, _peer, _outbox, requests, *_more: len(requests) > 1),
     "hot_keys": (hot_keys, "decide", called),
     "delayed_writes": (batching, "_are_few_behind_entry", succeeded),

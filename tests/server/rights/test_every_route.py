@@ -62,7 +62,7 @@ def calls_on(key, ts):
         ("RawBatchScan", False, {"ranges": [{"start_key": own, "end_key": own + b"z"}, bounds], "each_limit": 1}),
         ("RawChecksum", False, {"ranges": [bounds]}),
         ("RawCoprocessor", False, plugin("watch", encode_watch(Watch(key, end)).data)),
-        ("RawCoprocessor", False, plugin("commits", packed(["read", ts, [ts, 0, b""], False, 1, {}]))),
+        ("RawCoprocessor", False, plugin("commits", packed(["read", ts, [ts, 0, b""], False, 1, {}, False]))),
         ("RawCoprocessor", False, plugin("commits", packed(["await", 0, 1]))),
         ("RawCoprocessor", True, plugin("modify", bytes(10) + b"1")),
         ("RawPut", True, {"key": key, "value": b"1"}),
