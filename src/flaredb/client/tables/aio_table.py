@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, overload
 
 from flaredb.client.core.limits import Timeout
+from flaredb.client.core.txn.commit.outside_writes import repeatable
 from flaredb.client.tables.aio_check import check_table
 from flaredb.client.tables.aio_jobs import BATCH_ROWS, Jobs
 from flaredb.client.tables.aio_reads import TableReads
@@ -129,7 +130,8 @@ class Table[R](TableWrites[R]):
         Before it raises the table's version, it does what ``check_upgrade`` does, and raises the error of the first
         row that fails. Rows that only need to be saved, as after an upgrade with ``uuid4()``, it saves instead.
         """
-        await Jobs(self._source, self._declared, batch, progress).build_indexes()
+        with repeatable():
+            await Jobs(self._source, self._declared, batch, progress).build_indexes()
 
     async def check_upgrade(self, *, timeout: Timeout = None) -> TableCheck:
         """Try the upgrades, the class and the indexes that are not built yet on all rows, and change nothing.

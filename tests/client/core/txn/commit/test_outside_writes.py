@@ -132,6 +132,19 @@ def test_reads_and_ids_work(db):
     assert twice(db, read) == [([b"1"] * 4, True, None, 0)] * 2
 
 
+def test_a_table_can_be_set_up_at_its_first_use(db):
+    accounts(db).put(Account(1, 60))
+
+    def richest(txn):
+        table = db.table("accounts", Account, key="id", indexes={"balance": "balance"})
+        table.build_indexes()
+        with refused:
+            table.put(Account(2, 70))
+        return list(table.index("balance").scan(reverse=True))
+
+    assert twice(db, richest) == [[Account(1, 60)]] * 2
+
+
 def test_caches_and_locks_work_and_leave_the_refusal_in_force(db):
     computed, lock = [], Lock(db, b"lock", ttl=HANG_S)
 
