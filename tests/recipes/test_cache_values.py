@@ -109,6 +109,7 @@ def test_an_entry_with_a_timestamp_is_still_read(db):
     [
         (Any, {"price": Decimal("4.50")}, r"\['price'\] \(str in place of Decimal.*annotation"),
         (datetime, IN_BERLIN, r"\+0200 in place of the time zone Europe/Berlin.*fixed offset"),
+        (datetime, IN_BERLIN.replace(tzinfo=timezone(timedelta(hours=2), "CEST")), "CEST.*offset without a name"),
         (datetime, LOCAL.replace(tzinfo=timezone(timedelta(hours=2), "CEST")), "CEST"),
         (time, IN_BERLIN.timetz(), "Europe/Berlin"),
         (Any, [LOCAL], r"of \[0\] \(the time zone UTC in place of the time zone \+0200"),

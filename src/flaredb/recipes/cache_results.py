@@ -33,9 +33,9 @@ def encode_result[R](made: R, decode: Callable[[bytes], R]) -> tuple[bytes, R]:
         if (other := _first_change(made, result := decode(data))) is None:
             return data, result
         change = change if isinstance(other.read, str) else other
-    is_zone = isinstance(change.read, datetime | time)
-    advice = "return it in UTC, or declare it and give it a fixed offset" if is_zone else "return it in that form"
-    raise ValueError(f"{change}: {advice}" + ", or declare its type in the return annotation" * (not is_zone))
+    if isinstance(change.read, datetime | time):
+        raise ValueError(f"{change}: return it in UTC, or declare it and give it a fixed offset without a name")
+    raise ValueError(f"{change}: return it in that form, or declare its type in the return annotation")
 
 
 def _first_change(given: Any, read: Any, outer: tuple[int, ...] = ()) -> Difference | None:
