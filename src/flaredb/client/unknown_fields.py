@@ -7,6 +7,7 @@ and ``new`` is the value to write.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -21,11 +22,18 @@ _EXACT_JSON = msgspec.json.Decoder(float_hook=msgspec.Raw)
 _FORMATS = (_EXACT_JSON.decode, msgspec.json.encode), (msgspec.msgpack.decode, msgspec.msgpack.encode)
 
 
+class _Fields(list[Any]):
+    """A struct that is stored as an array, and ends with fields that the class does not know."""
+
+
 def keeping_unknown(old: Any, seen: Any, new: Any, read: Read, kind: str) -> Any:
     """``new`` with the fields of ``old`` that the class does not know. Errors: CodecError if that is ambiguous.
 
     A validator may read a field that the class lacks, such as an earlier name. That one is not kept.
     """
+    if (longer := _marked(old, seen, [[[None]]])) != old:
+        with suppress(CodecError):  # unlike a list from which the class drops items, a struct ignores any further one
+            old = old if differ(old, longer, read, kind) else _marked(old, seen)
     merged = _merged(old, seen, new, "", kind)
     if merged == new or not differ(new, merged, read, kind):
         return merged
@@ -48,10 +56,8 @@ def encoded_with_unknown(old: bytes, seen: bytes, new: bytes, decode: Callable[[
         def read(plain: Any, dump: Callable[[Any], bytes] = dump) -> Any:
             return decode(dump(plain))
 
-        if type(stored) is type(known) is type(wanted) is list and len(stored) > len(known) == len(wanted):
-            longer = wanted + stored[len(known) :]  # a struct that is stored as an array has its newer fields last
-            return new if differ(wanted, longer, read, kind) else dump(longer)
-        return dump(keeping_unknown(stored, known, wanted, read, kind)) if has_more(stored, known) else new
+        kept = keeping_unknown(stored, known, wanted, read, kind)
+        return new if kept is wanted else dump(kept)
     return new
 
 
@@ -75,7 +81,7 @@ def has_more(old: Any, seen: Any) -> bool:
         return False
     if isinstance(old, dict) and isinstance(seen, dict):
         return any(name not in seen or has_more(value, seen[name]) for name, value in old.items())
-    return (
+    return isinstance(old, _Fields) or (
         isinstance(old, list)
         and isinstance(seen, list)
         and len(old) == len(seen)
@@ -83,7 +89,21 @@ def has_more(old: Any, seen: Any) -> bool:
     )
 
 
+def _marked(old: Any, seen: Any, *more: Any) -> Any:
+    """``old``, where each list that is longer than in ``seen`` is a _Fields that ends with ``more``."""
+    if type(old) is not type(seen) or old == seen:
+        return old
+    if isinstance(old, dict):
+        return {name: _marked(value, seen.get(name), *more) for name, value in old.items()}
+    if not isinstance(old, list):
+        return old
+    items = [_marked(*pair, *more) for pair in zip(old, seen, strict=False)]
+    return _Fields([*items, *old[len(seen) :], *more]) if len(old) > len(seen) else items
+
+
 def _merged(old: Any, seen: Any, new: Any, path: str, kind: str) -> Any:
+    if isinstance(old, _Fields) and isinstance(new, list) and len(new) == len(seen):
+        return [_merged(*each, path, kind) for each in zip(old, seen, new, strict=False)] + old[len(seen) :]
     if not has_more(old, seen) or type(new) is not type(old):
         return new
     if isinstance(old, list):
@@ -93,5 +113,9 @@ def _merged(old: Any, seen: Any, new: Any, path: str, kind: str) -> Any:
                 "could lose them: nothing was written; use the newer class"
             )
         return old + new[len(seen) :]
-    known = {name: _merged(old.get(name), seen.get(name), value, f"{path}.{name}", kind) for name, value in new.items()}
+    left = [name for name, value in seen.items() if new.get(name) is None and has_more(old.get(name), value)]
+    known = {}
+    for name, value in new.items():  # an object may have moved from another name
+        source = next((each for each in left if seen.get(name) is None and seen[each] == value), name)
+        known[name] = _merged(old.get(source), seen.get(source), value, f"{path}.{name}", kind)
     return known | {name: value for name, value in old.items() if name not in seen and name not in new}

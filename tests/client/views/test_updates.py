@@ -176,3 +176,35 @@ async def test_asyncio_keeps_both():
         await db.view("v/", codecs.json(Line)).update("k", lambda _: Line("rum"))
         assert await plain.get("k") == LINE | {"item": "rum"}
         assert await plain.ttl("k") <= 90_000
+
+
+class Point(msgspec.Struct, array_like=True):
+    x: int
+
+
+@dataclass
+class Route:
+    start: Point
+    stops: list[Point]
+
+
+def test_nested_structs_that_are_stored_as_arrays_keep_their_later_fields(view_of):
+    plain, routes = view_of("json"), view_of(codecs.json(Route))
+    plain.put("k", {"start": [1, 500], "stops": [[2, 600]]})
+    routes.update("k", lambda old: Route(Point(3), [*old.stops, Point(4)]))
+    with pytest.raises(CodecError, match="items of stops have fields"):
+        routes.update("k", lambda old: replace(old, stops=old.stops[::-1]))
+    assert plain.get("k") == {"start": [3, 500], "stops": [[2, 600], [4]]}
+
+
+def test_the_repeated_items_of_a_set_are_no_later_fields(view_of):
+    view_of("json").put("k", [1, 2, 2])
+    view_of(codecs.json(set[int])).update("k", lambda _: {1, 3})
+    assert sorted(view_of("json").get("k")) == [1, 3]
+
+
+def test_unknown_fields_move_with_their_object(view_of):
+    plain, lines = view_of("json"), view_of(codecs.json(dict[str, Line]))
+    plain.put("k", {"a": LINE, "b": {"item": "jam", "tax": 0.19}})
+    lines.update("k", lambda old: {"b": Line("tea"), "c": old["a"]})
+    assert plain.get("k") == {"b": {"item": "tea", "tax": 0.19}, "c": LINE}
