@@ -73,7 +73,10 @@ def _unfit_path(value: Any, encode: Callable[[Any], object], kind: type[Exceptio
 
 def compare_fields(classes: Iterable[Any]) -> bool:
     """False if the == of one of these classes of records, or of a subclass, may overlook a field."""
-    return all(_compares_fields(kind) and compare_fields(kind.__subclasses__()) for kind in classes)
+    for kind in classes:  # every write asks this, and a generator would take twice as long
+        if not _compares_fields(kind) or ((derived := kind.__subclasses__()) and not compare_fields(derived)):
+            return False
+    return True
 
 
 @lru_cache(maxsize=1024)

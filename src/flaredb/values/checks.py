@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Set
-from contextlib import suppress
 from datetime import datetime, time
 from decimal import Decimal
 from functools import cached_property, partial
@@ -20,10 +19,10 @@ from flaredb.values.errors import ChangedError
 from flaredb.values.formats import decoder, encode_json, encode_msgpack, encode_msgpack_value, to_builtin
 from flaredb.values.models import is_model, model_of
 from flaredb.values.nesting import check_nesting, is_deep_json
-from flaredb.values.plain_types import conform, is_plain
+from flaredb.values.plain_types import are_native, conform, is_plain
 
 LARGE_BYTES = 2048
-"""Below this size, reading a value back is faster than looking at its types."""
+"""Below this size, reading a value of a declared type back is faster than looking at its types."""
 
 _JSON = msgspec.json.Encoder(enc_hook=to_builtin).encode
 
@@ -36,6 +35,7 @@ class Checked:
         self._declared = declared = declared_type(Any if kind is object else kind)
         self._is_json = protocol is msgspec.json
         self._is_plain = declared.is_known and all(map(is_plain, declared.types))
+        self._has_no_type = kind in (object, Any)
         is_untyped = any(isinstance(info, inspect.AnyType) for info in declared.types)
         self._encode: Callable[[Any], bytes] = (
             partial(encode_json, self.decode) if self._is_json else partial(encode_msgpack_value, is_untyped)
@@ -63,7 +63,9 @@ class Checked:
 
     def check(self, given: Any, data: bytes) -> Any:
         """``given``, or what its class computes of it at each read. Errors: ChangedError; whatever the class raises."""
-        if self._is_plain and len(data) >= LARGE_BYTES and self.conforms(given):
+        if self._has_no_type and are_native([given], NESTING_MAX, self._is_json):
+            return given
+        if len(data) >= LARGE_BYTES and self.conforms(given):
             return given
         if self._declared.may_nest and (is_deep_json(data) if self._is_json else len(data) > NESTING_MAX):
             check_nesting(given)
@@ -71,9 +73,10 @@ class Checked:
 
     def conforms(self, given: Any) -> bool:
         """True if the types of an encoded value's parts show that it reads back as it is."""
-        with suppress(AttributeError, TypeError):  # a missing field, or a zone without a hash
+        try:
             return self._is_plain and conform(self._declared.root, [given], NESTING_MAX, self._is_json)
-        return False
+        except AttributeError, TypeError:  # a missing field, or a zone without a hash
+            return False
 
     def compare(self, given: Any, read: Any) -> Any:
         """As ``check``, for a value that has been read back."""

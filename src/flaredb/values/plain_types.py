@@ -1,6 +1,6 @@
 """Tells from the types of a value's parts that it reads back as it is, in half the time of decoding and comparing.
 
-It is a shortcut for large values: where it cannot tell, they are read back.
+It is a shortcut for large values and those without a type: where it cannot tell, they are read back.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from flaredb.values.changes import has_hooks
 from flaredb.values.formats import TIMES
 
 _JSON = frozenset({str, int, float, bool, NoneType, list, tuple, dict})
+_MSGPACK = _JSON | {bytes, TIMES[0]}
 _CLASSES: dict[Any, set[Any]] = {
     inspect.StrType: {str},
     inspect.IntType: {int},
@@ -60,7 +61,7 @@ def conform(info: Any, values: list[Any], levels: int, is_json: bool) -> bool:
     Pre: all types in ``info`` are plain, and the values were encoded, which refuses NaN and number keys in JSON.
     """
     if isinstance(info, inspect.AnyType):
-        return _are_native(values, levels, is_json)
+        return are_native(values, levels, is_json)
     kinds = set(map(type, values))
     if isinstance(info, inspect.UnionType):
         for member in info.types:
@@ -79,7 +80,7 @@ def conform(info: Any, values: list[Any], levels: int, is_json: bool) -> bool:
         case inspect.CollectionType():
             return levels > 0 and conform(info.item_type, list(chain.from_iterable(values)), levels - 1, is_json)
         case inspect.DictType(inspect.AnyType(), inspect.AnyType()):
-            return _are_native(values, levels, is_json)
+            return are_native(values, levels, is_json)
         case inspect.DictType():
             items = gc.get_referents(*values)  # with the keys, unless they are all text
             has_text_keys = len(items) == sum(map(len, values))
@@ -103,14 +104,14 @@ def _offsets(times: list[Any]) -> set[Any]:
     return set(map(methodcaller("utcoffset"), times))
 
 
-def _are_native(values: list[Any], levels: int, is_json: bool) -> bool:
+def are_native(values: list[Any], levels: int, is_json: bool) -> bool:
     """For values without a declared type."""
     for _ in range(levels):
-        others = set(map(type, values)) - _JSON
-        if others and (is_json or not others <= {bytes, TIMES[0]}):
-            return False
-        if TIMES[0] in others and any(each.tzinfo is not UTC for each in values if type(each) is TIMES[0]):
-            return False
+        if not _JSON.issuperset(map(type, values)):
+            if is_json or not _MSGPACK.issuperset(map(type, values)):
+                return False
+            if any(each.tzinfo is not UTC for each in values if type(each) is TIMES[0]):
+                return False
         if not (values := gc.get_referents(*values)):  # the items of all lists and dicts, and keys that are no text
             return True
     return not values

@@ -96,8 +96,9 @@ def observed_fields(records: RecordType[Any], rows: Sequence[Row]) -> tuple[Fiel
 
 def zones_in(rows: Sequence[Row], name: str) -> set[str]:
     """The kinds of the datetimes in a field, which may be a list."""
-    values = (row.get(name) for row in rows)
-    return {zone_of(text) for each in values for text in (each if type(each) is list else (each,)) if type(text) is str}
+    values = [row.get(name) for row in rows]
+    texts = [text for each in values for text in (each if type(each) is list else (each,)) if type(text) is str]
+    return set(map(zone_of, texts))
 
 
 def given_up(definition: Definition, own: tuple[Field, ...]) -> list[str]:
