@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 from copy import copy
-from dataclasses import field, make_dataclass, replace
+from dataclasses import dataclass, field, make_dataclass, replace
 from enum import Enum
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, NamedTuple, TypedDict
 from uuid import UUID, uuid4
 
 import msgspec
@@ -180,6 +180,71 @@ def test_nested_objects_keep_their_first_defaults(db, library, upgrades):
 
     assert table.update_range(change) == 9
     assert list(map(nested_currencies, table.scan())) == [{"EUR"}] * 2 + [{"USD"}] * 7
+
+
+@dataclass
+class Box[T]:
+    items: list[T]
+
+
+def in_named_tuple(line):
+    kind = NamedTuple("Pair", [("line", line)])  # noqa: UP014 - the annotation must not be text
+    return kind, kind(line(1))
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [
+        lambda line: (TypedDict("Parts", {"net.total": line}), {"net.total": line(1)}),
+        lambda line: (Box[line], Box([line(1)])),
+        lambda line: (pydantic.RootModel[list[line]], [line(1)]),
+        in_named_tuple,
+    ],
+)
+def test_the_objects_in_any_container_keep_their_first_defaults(db, wrap):
+    for number, fields in enumerate([[], [EUR], [USD]]):
+        annotation, value = wrap(make_dataclass("Line", [("cents", int), *fields]))
+        kind = pydantic.create_model("Kind", id=int, it=annotation)
+        (table := db.table("it", kind, key="id")).put(kind(id=number, it=value))
+    assert ["EUR" in repr(each) for each in table.scan()] == [True, True, False]
+
+
+@pytest.mark.parametrize("upgrades", [{}, {2: {}}])
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_a_class_within_itself_keeps_its_first_defaults(db, is_nested, upgrades):
+    for number, default in enumerate([None, "EUR", "USD"]):
+
+        class Node(pydantic.BaseModel):
+            id: int
+            left: Node | None = None
+            others: dict[str, list[Node]] = {}
+            if default:
+                currency: str = default
+
+        record = Node(id=number)
+        for _ in range(4):
+            record = Node(id=number, left=Node(id=number, others={"a": [record]}))
+        if is_nested:
+            record = pydantic.create_model("Kind", id=int, tree=Node)(id=number, tree=record)
+        versions = {"version": len(upgrades) + 1, "upgrades": upgrades} if default == "USD" else {}
+        (table := db.table("it", type(record), key="id", **versions)).put(record)
+    assert [repr(each).count("EUR") for each in table.scan()] == [9, 9, 0]
+
+
+@pytest.mark.parametrize("library", ["msgspec", "pydantic"])
+def test_each_class_of_a_tagged_union_keeps_its_first_defaults(db, library):
+    def member(tag, default):
+        if library == "msgspec":
+            return msgspec.defstruct("Pay", [("currency", str, default)] * bool(default), tag=tag, omit_defaults=True)
+        fields = {"currency": (str, default)} if default else {}
+        return pydantic.create_model("Pay", v=(Literal[1], 1), kind=(Literal[tag], tag), **fields)
+
+    for number, defaults in enumerate([(None, None), ("EUR", "GBP"), ("USD", "EUR")]):
+        card, bank = map(member, ("by.card", "by.bank"), defaults, strict=True)
+        fields = {"id": int, "parts": list[card | bank | None]}
+        kind = make_dataclass("Kind", fields.items()) if library == "msgspec" else pydantic.create_model("K", **fields)
+        (table := db.table("it", kind, key="id")).put(kind(id=number, parts=[card(), bank()]))
+    assert [currencies(each.parts) for each in table.scan()] == [["EUR", "GBP"], ["EUR", "GBP"], ["USD", "EUR"]]
 
 
 @pytest.mark.parametrize("upgrades", [[], [{}]])

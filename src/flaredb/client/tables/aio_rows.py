@@ -22,6 +22,7 @@ from flaredb.client.tables.aio_definition import store_definition
 from flaredb.client.tables.aio_trial import Purpose, require_trial
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.filling import filled
 from flaredb.client.tables.stored import (
     Definition,
     Room,
@@ -29,7 +30,6 @@ from flaredb.client.tables.stored import (
     StoredIndex,
     defaults_of,
     encode_row,
-    filled,
     shown_key,
     span,
 )

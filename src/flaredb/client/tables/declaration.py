@@ -28,6 +28,7 @@ from flaredb.client.tables.fields import (
     with_class,
     zones_in,
 )
+from flaredb.client.tables.filling import filled
 from flaredb.client.tables.records import RecordType, record_type, suggestion
 from flaredb.client.tables.stored import (
     FORMAT,
@@ -39,7 +40,6 @@ from flaredb.client.tables.stored import (
     Row,
     StoredIndex,
     described,
-    filled,
     key_of,
     values_of,
     version_of,

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
-from typing import Annotated, Any, get_args, get_origin
+from types import GenericAlias
+from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from msgspec import NODEFAULT, UNSET
 from msgspec.structs import replace
 
 from flaredb.client.tables.encodings import DEPTH_MAX
 from flaredb.client.tables.factories import annotated_fields, is_present_time
+from flaredb.client.tables.filling import AGAIN, Steps, is_tag, path_of, steps_of, tag_step
 from flaredb.client.tables.records import RecordType, record_type
 from flaredb.client.tables.stored import Defaults, Definition, Field, StoredIndex
 from flaredb.values.models import model_of
@@ -19,38 +22,99 @@ from flaredb.values.models import model_of
 FACTORY_CALLS = 8
 """A ``default_factory`` is constant if so many calls give the same value."""
 
+TAGS_MAX = 2
+"""Of one path. The classes of unions that refer to each other have very many paths."""
+
+_Found = Iterator[tuple[Steps, Any]]
+_Outer = tuple[tuple[Any, Steps], ...]
+"""The classes, aliases and tagged unions around an annotation, each with its path."""
+
 
 @lru_cache(maxsize=256)
 def declared_defaults(kind: Any) -> Defaults:
     """Those of a class and its nested classes. UNSET stands for a ``default_factory``, which is not called."""
     found: Defaults = {}
     for (name, *steps), default in _walk(kind, (), ()):
-        found.setdefault(name, {})[".".join(steps)] = default
+        found.setdefault(name, {})[path_of(steps)] = default
     return found
 
 
-def _walk(annotation: Any, path: tuple[str, ...], outer: tuple[Any, ...]) -> Iterator[tuple[tuple[str, ...], Any]]:
+def _walk(annotation: Any, path: Steps, outer: _Outer) -> _Found:
     kind, arguments = get_origin(annotation) or annotation, get_args(annotation)
-    if kind in outer or len(outer) > DEPTH_MAX:
+    if (place := next((at for each, at in outer if each == annotation), None)) is not None:
+        yield from [((*path, AGAIN), path_of(place))] * (place != path)
         return
+    if sum(get_origin(each) is not Union for each, _ in outer) > DEPTH_MAX:
+        return
+    inner = (*outer, (annotation, path))
     if kind is Annotated:
         yield from _walk(arguments[0], path, outer)
+    elif isinstance(kind, type) and (parts := _parts(kind)):
+        yield from (((*path, name), default) for name, default in _own_defaults(kind).items())
+        for steps, hint in parts:
+            yield from _walk(_specific(hint, annotation), (*path, *steps), inner)
     elif isinstance(kind, type) and issubclass(kind, Mapping) and len(arguments) == 2:
         yield from _walk(arguments[1], (*path, "*"), outer)
-    elif isinstance(kind, type) and (fields := annotated_fields(kind)):
-        with suppress(Exception):  # a class that no table could have, such as one that is stored as an array
-            records: RecordType[Any] = record_type(kind)
-            for own, field in zip(records._fields.values(), records.stored_fields(), strict=True):
-                if is_stored(kind, field.name) and (field.default is not UNSET or callable(own.factory)):
-                    yield (*path, field.name), _as_stored(records, field, own.default)
-        for each in fields:
-            yield from _walk(each.annotation, (*path, each.stored_name), (*outer, kind))
     elif meant := getattr(kind, "__value__", None) or getattr(kind, "__supertype__", None):  # an alias or NewType
-        yield from _walk(meant, path, (*outer, kind))
-    else:  # a path cannot tell the classes of a union apart, so it has only the defaults that they share
+        yield from _walk(_specific(meant, annotation), path, inner)
+    elif kind is Union and sum(map(is_tag, path)) < TAGS_MAX and (tagged := _tagged(arguments)):
+        for tag, each in tagged.items():
+            yield from _walk(each, (*path, tag), inner)
+    else:  # a path cannot tell these classes apart, so it has only the defaults that they share
         found = [(each, list(_walk(each, path, outer))) for each in arguments]
         first, *others = [pairs for each, pairs in found if pairs or _may_be_object(each)] or [[]]
         yield from (pair for pair in first if all(pair in other for other in others))
+
+
+@lru_cache(maxsize=1024)
+def _own_defaults(kind: Any) -> dict[str, Any]:
+    with suppress(Exception):  # a class that no table could have, such as one that is stored as an array
+        records: RecordType[Any] = record_type(kind)
+        return {
+            field.name: _as_stored(records, field, own.default)
+            for own, field in zip(records._fields.values(), records.stored_fields(), strict=True)
+            if is_stored(kind, field.name) and (field.default is not UNSET or callable(own.factory))
+        }
+    return {}
+
+
+@lru_cache(maxsize=1024)
+def _parts(kind: Any) -> list[tuple[Steps, Any]]:
+    """The annotations in a class, each with the step to its value."""
+    with suppress(NameError):
+        if hasattr(kind, "__required_keys__"):  # a TypedDict
+            return [((name,), hint) for name, hint in get_type_hints(kind).items()]
+        if issubclass(kind, tuple) and (hints := get_type_hints(kind)):  # a NamedTuple
+            return [((), GenericAlias(tuple, (*hints.values(),)))]
+    is_root = getattr(kind, "__pydantic_root_model__", False)
+    return [(() if is_root else (each.stored_name,), each.annotation) for each in annotated_fields(kind)]
+
+
+def _specific(hint: Any, generic: Any) -> Any:
+    """An annotation in a generic class or alias, with the arguments of that in place of its parameters."""
+    given = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
+    if given and get_origin(hint) and (parameters := getattr(hint, "__parameters__", ())):
+        with suppress(TypeError):
+            return hint[tuple(given.get(each, each) for each in parameters)]
+    return next((argument for each, argument in given.items() if each is hint), hint)
+
+
+def _tagged(members: tuple[Any, ...]) -> dict[str, Any]:
+    """The classes of a union by the steps that tell them apart, if there are several."""
+    tags = [_tags(each) for each in members]
+    counts = Counter(tag for own in tags for tag in own)
+    unique = ([tag for tag in own if counts[tag] == 1] for own in tags)
+    found = {own[0]: each for each, own in zip(members, unique, strict=True) if own}
+    return found if len(found) > 1 else {}
+
+
+def _tags(kind: Any) -> list[str]:
+    """For the tag of a Struct, or the fields that have only one value."""
+    if config := getattr(kind, "__struct_config__", None):
+        return [tag_step(config.tag_field, config.tag)] * bool(config.tag_field)
+    parts = _parts(kind) if isinstance(kind, type) else []
+    values = {steps[0]: get_args(hint) for steps, hint in parts if steps and get_origin(hint) is Literal}
+    return [tag_step(name, getattr(own[0], "value", own[0])) for name, own in values.items() if len(own) == 1]
 
 
 def _as_stored(records: RecordType[Any], field: Field, default: Any) -> Any:
@@ -65,13 +129,15 @@ def _differ(one: Any, other: Any) -> bool:
 
 
 def is_stored(kind: Any, name: str) -> bool:
-    """False for a field that a Pydantic model excludes."""
+    """False for a field that a Pydantic model excludes, and for that of a RootModel."""
+    if getattr(kind, "__pydantic_root_model__", False):
+        return False
     return not getattr(getattr(kind, "__pydantic_fields__", {}).get(name), "exclude", False)
 
 
 def _may_be_object(annotation: Any) -> bool:
     kind = get_origin(annotation) or annotation
-    return kind is Any or (isinstance(kind, type) and (issubclass(kind, Mapping) or bool(annotated_fields(kind))))
+    return kind is Any or (isinstance(kind, type) and (issubclass(kind, Mapping) or bool(_parts(kind))))
 
 
 def constant_default(records: RecordType[Any], name: str) -> Any:
@@ -121,6 +187,9 @@ def superseded(stored: Definition, kind: Any, fields: tuple[Field, ...], all_oth
             path: value for path, value in known.first_defaults.items() if _differ(defaults.get(path, value), value)
         }:
             found[known.name] = paths
+    for name, paths in declared.items() if found else ():
+        if again := {path: value for path, value in paths.items() if steps_of(path)[-1:] == (AGAIN,)}:
+            found[name] = found.get(name, {}) | again
     return found
 
 

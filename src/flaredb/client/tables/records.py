@@ -14,7 +14,8 @@ import msgspec
 from msgspec import NODEFAULT, UNSET, inspect
 
 from flaredb.client.core.errors import CodecError
-from flaredb.client.tables.stored import TYPES, Column, Defaults, Field, Row, filled
+from flaredb.client.tables.filling import filled
+from flaredb.client.tables.stored import TYPES, Column, Defaults, Field, Row
 from flaredb.client.unknown_fields import differ, keeping_unknown
 from flaredb.numpy_scalars import python_scalar
 from flaredb.tuples import pack

@@ -10,7 +10,6 @@ from collections.abc import Iterable
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
-from operator import is_
 from typing import Any
 from uuid import UUID
 
@@ -36,7 +35,7 @@ Row = dict[str, Any]
 """A record as plain JSON."""
 
 Defaults = dict[str, dict[str, Any]]
-"""By the name of a field, and then by the path within it, as in ``Field.encodings``."""
+"""By the name of a field, and then by the path within it. ``filling.py`` describes the steps of a path."""
 
 Encoding = str | dict[str, int]
 """Of bytes "base64", "hex" or "utf8"; of an enum the numbers of its members; empty if a serializer decides."""
@@ -414,27 +413,6 @@ class Layout:
 def defaults_of(indexes: Iterable[StoredIndex]) -> Row:
     """What the indexed fields hold in a row that lacks them."""
     return {c.name: c.default for index in indexes for c in index.columns if c.default is not msgspec.UNSET}
-
-
-def filled(row: Row, defaults: Defaults) -> Row:
-    """A row with those defaults that it lacks; the same object if it has them all."""
-    for name, paths in defaults.items():
-        for path in sorted(paths):  # an object comes before its fields
-            row = _filled(row, [name, *path.split(".")] if path else [name], paths[path])
-    return row
-
-
-def _filled(value: Any, steps: list[str], default: Any) -> Any:
-    if isinstance(value, list):
-        items = [_filled(item, steps, default) for item in value]
-        return value if all(map(is_, items, value, strict=True)) else items
-    if not isinstance(value, dict):
-        return value
-    if len(steps) == 1:
-        return value if steps[0] in value else value | {steps[0]: default}
-    names = value.keys() if steps[0] == "*" else value.keys() & steps[:1]
-    changed = {name: new for name in names if (new := _filled(value[name], steps[1:], default)) is not value[name]}
-    return value | changed if changed else value
 
 
 def encode_row(version: int, row: Row) -> bytes:

@@ -19,6 +19,7 @@ from flaredb.client.core.errors import (
 )
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.filling import filled
 from flaredb.client.tables.stored import (
     Definition,
     Room,
@@ -26,7 +27,6 @@ from flaredb.client.tables.stored import (
     StoredIndex,
     defaults_of,
     encode_row,
-    filled,
     shown_key,
     span,
 )

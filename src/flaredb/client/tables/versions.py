@@ -9,7 +9,8 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.tables.stored import Column, Defaults, Definition, Row, StoredIndex, StoredUpgrade, filled
+from flaredb.client.tables.filling import filled
+from flaredb.client.tables.stored import Column, Defaults, Definition, Row, StoredIndex, StoredUpgrade
 from flaredb.values.formats import to_builtin
 
 Upgrade = Callable[[Row], Row] | Mapping[str, Callable[[Row], Any] | None]
