@@ -7,7 +7,7 @@ from copy import copy
 from dataclasses import make_dataclass
 from datetime import date, time
 from decimal import Decimal
-from enum import Enum, Flag
+from enum import Enum, Flag, IntEnum
 from uuid import UUID
 
 import pydantic
@@ -52,6 +52,7 @@ def test_programs_that_store_the_same_json_share_a_table(db, value, upgrades):
         (dict[str, list[Blob]], {"a": [Blob(b"abc")]}, dict[str, list[Blob]]),
         (Size, Size.L, Inserted),
         (list[Size] | None, [Size.L], list[Inserted]),
+        (dict[Size, int], {Size.L: 5}, dict[IntEnum("Size", "S M L"), int]),
         (Rights, Rights(3), Flag("Rights", "READ ADMIN WRITE")),
     ],
 )

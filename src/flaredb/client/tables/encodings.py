@@ -16,6 +16,9 @@ from flaredb.values.models import is_model
 DEPTH_MAX = 4
 """Of nested classes. Classes that refer to each other have very many paths."""
 
+KEYS = "*keys"
+"""The last step to the keys of a mapping, if they are members of an enum."""
+
 
 def declared_encodings(kind: Any) -> dict[str, dict[str, Encoding]]:
     """``Field.encodings`` for the fields of a class."""
@@ -45,6 +48,8 @@ def _walk(
             yield path, members
     elif isinstance(kind, type) and issubclass(kind, Mapping) and len(arguments) == 2:
         yield from _walk(arguments[1], (*path, "*"), of_bytes, outer)
+        keys = _walk(arguments[0], (*path, KEYS), of_bytes, outer)
+        yield from ((at, members) for at, members in keys if isinstance(members, dict))
     elif isinstance(kind, type) and (fields := list(_fields(kind))):
         if is_model(kind):
             config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
@@ -139,5 +144,7 @@ def _values(value: Any, steps: list[str]) -> Iterator[Any]:
             yield from _values(item, steps)
     elif not steps:
         yield value
+    elif isinstance(value, dict) and steps == [KEYS]:
+        yield from (int(name) if name.removeprefix("-").isdecimal() else name for name in value)
     elif isinstance(value, dict):
         yield from _values(list(value.values()) if steps[0] == "*" else value.get(steps[0]), steps[1:])
