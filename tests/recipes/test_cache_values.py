@@ -144,6 +144,17 @@ def test_harmless_changes_are_accepted(db):
         assert repr(compute()) == repr(compute()) == repr(read)
 
 
+def test_a_result_whose_class_links_its_parts_is_accepted(db):
+    class Node(pydantic.BaseModel):
+        _neighbours: list[Any]
+
+        def model_post_init(self, _):
+            self._neighbours = [self] * 3
+
+    node = cached(db, Node, Node())()
+    assert node._neighbours[0] is node
+
+
 def test_the_second_of_two_equal_local_times_is_refused(db, monkeypatch):
     try:
         with monkeypatch.context() as patch:
