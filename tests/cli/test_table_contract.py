@@ -15,6 +15,7 @@ import pytest
 from flaredb.client.tables.stored import Layout
 from tests.cli.test_table import db, done, load  # noqa: F401
 from tests.client.tables.test_contract import program
+from tests.client.tables.test_defaults import EUR, USD, nested
 
 
 @dataclass
@@ -175,3 +176,10 @@ def test_commands_give_a_stored_row_the_first_default_and_a_new_one_the_latest(r
     assert done("export", "it", "-", "--format", "csv").splitlines()[1] == "0,0,EUR"
     assert load(rig, "id,cents\n0,5\n3,5\n", name="it").code == 0
     assert [each.currency for each in table.scan()] == ["EUR", "EUR", "USD", "USD"]
+
+
+def test_an_export_has_the_first_defaults_of_nested_objects(db):
+    for number, fields in enumerate([[], [EUR], [USD]]):
+        table, make = nested(db, "dataclass", *fields)
+        table.put(make(number))
+    assert [line.count("EUR") for line in done("export", "it", "-", "--format", "jsonl").splitlines()] == [3, 3, 0]

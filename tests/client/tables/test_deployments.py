@@ -379,6 +379,25 @@ def test_the_last_release_keeps_its_default_beside_a_class_with_another(tmp_path
 
 @pytest.mark.process
 @pytest.mark.thorough
+def test_first_defaults_outlast_a_return_to_the_last_release(tmp_path):
+    with beside_the_last_release(tmp_path) as (db, ask):
+        for number, fields in enumerate([[], [("currency", str, "EUR")], [("currency", str, "USD")]]):
+            table, kind = program(db, fields)
+            table.put(kind(number))
+        assert ask(former_table("('currency', str, 'USD')") + ".count()") == "3"
+        for call in ("it.put(kind(3))", "it.build_indexes()"):
+            assert ask(call) == "None"
+            table, kind = program(db, [("currency", str, "USD")])
+            assert [each.currency for each in table.scan()] == ["EUR", "EUR", "USD", "USD"]
+            table.put(kind(3))
+        definition = db[LAYOUT.definition]
+        assert ask("it.put(kind(4)), it.build_indexes()") == "(None, None)"
+        table.put(kind(5))
+        assert (db[LAYOUT.definition], table.get(0).currency) == (definition, "EUR")
+
+
+@pytest.mark.process
+@pytest.mark.thorough
 def test_rows_that_the_last_release_has_let_a_class_misread_can_be_corrected(tmp_path):
     with beside_the_last_release(tmp_path) as (db, ask):
         role = "('role', role := __import__('enum').Enum('Role', 'GUEST MEMBER ADMIN'))"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET
 
 from flaredb.client.tables.fields import folded
+from flaredb.client.tables.filling import filled, with_recursion
 from flaredb.client.tables.stored import Field, Row
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
@@ -17,15 +18,19 @@ class Defaults:
         columns = (column for index in table.indexes.values() for column in index.columns)
         self._computed = {c.name for c in columns if c.derived or self._fields[c.name].computed}
         self._lacking: set[str] = set()
+        changed = {name: field.changed_defaults for name, field in self._fields.items() if field.changed_defaults}
+        self._changed = with_recursion(changed, {name: field.absent for name, field in self._fields.items()})
 
     def fill(self, version: int, row: Row) -> Row:
-        """Complete a row in place, and return it. One of an older version stays as it is."""
+        """The row with its defaults. This may change ``row``. One of an older version stays as it is."""
         if version == self._table.stored.version and not row.keys() >= self._fields.keys():
             for field in [field for name, field in self._fields.items() if name not in row]:
                 if field.first_default is UNSET or field.computed or self.must_lack(field, row):
                     self._lacking.add(field.name)
                 else:
                     row[field.name] = field.first_default
+        if self._changed and version == self._table.stored.version:  # in nested objects
+            return filled(row, {name: paths for name, paths in self._changed.items() if name in row})
         return row
 
     def must_lack(self, field: Field, row: Row) -> bool:

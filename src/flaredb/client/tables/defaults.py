@@ -9,14 +9,14 @@ from functools import lru_cache
 from types import GenericAlias
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
-from msgspec import NODEFAULT, UNSET
+from msgspec import NODEFAULT, UNSET, json
 from msgspec.structs import replace
 
 from flaredb.client.tables.encodings import DEPTH_MAX
 from flaredb.client.tables.factories import annotated_fields, is_present_time
-from flaredb.client.tables.filling import AGAIN, Steps, is_tag, path_of, steps_of, tag_step
+from flaredb.client.tables.filling import AGAIN, Steps, is_tag, path_of, tag_step, with_recursion
 from flaredb.client.tables.records import RecordType, record_type
-from flaredb.client.tables.stored import Defaults, Definition, Field, StoredIndex
+from flaredb.client.tables.stored import CHANGED, Defaults, Definition, Field, StoredIndex
 from flaredb.values.models import model_of
 
 FACTORY_CALLS = 8
@@ -160,7 +160,10 @@ def with_first_defaults(new: Field, known: Field, own: Field, replaces: bool) ->
     latest = known.latest
     if replaces or latest is UNSET:
         latest = own.default if _differ(own.default, default) else UNSET
-    return replace(new, default=default, absent=absent, latest=latest)
+    declared, changed = own.absent | {"": own.default}, known.changed_defaults
+    changed |= {path: value for path, value in first.items() if _differ(declared.get(path, value), value)}
+    aliases = {*new.aliases, *(CHANGED + json.encode((new.name, *each)).decode() for each in changed.items())}
+    return replace(new, default=default, absent=absent, latest=latest, aliases=tuple(sorted(aliases)))
 
 
 def with_stored_defaults(index: StoredIndex, fields: tuple[Field, ...]) -> StoredIndex:
@@ -187,10 +190,7 @@ def superseded(stored: Definition, kind: Any, fields: tuple[Field, ...], all_oth
             path: value for path, value in known.first_defaults.items() if _differ(defaults.get(path, value), value)
         }:
             found[known.name] = paths
-    for name, paths in declared.items() if found else ():
-        if again := {path: value for path, value in paths.items() if steps_of(path)[-1:] == (AGAIN,)}:
-            found[name] = found.get(name, {}) | again
-    return found
+    return with_recursion(found, declared)
 
 
 def carried(stored: Definition, new: Definition, kind: Any) -> Definition:

@@ -157,14 +157,15 @@ def _common(stored: Field, own: Field) -> Field:
     if choices and not differs:
         choices = own.choices and tuple(dict.fromkeys(choices + own.choices))
     differs |= stored.nullable > own.nullable or set(stored.choices) != set(own.choices)
+    both = with_first_defaults(stored, stored, own, False)
     return replace(
-        with_first_defaults(stored, stored, own, False),
+        both,
         choices=choices,
         encodings=common_encodings(stored, own),
         required=stored.required or own.required,
         validated=stored.validated or own.validated or differs,
         strict=stored.strict and own.strict and stored.detail == own.detail,
-        aliases=tuple(sorted({*stored.aliases, *own.aliases})),
+        aliases=tuple(sorted({*both.aliases, *own.aliases})),
         places=max({stored.places, own.places} - {None}, default=None),  # type: ignore[type-var]
     )
 

@@ -41,6 +41,15 @@ def steps_of(path: str) -> Steps:
     return tuple(step.replace("%2E", ".") for step in path.split(".")) if path else ()
 
 
+def with_recursion(some: Defaults, every: Defaults) -> Defaults:
+    """``some`` of the defaults, with the paths that lead to them in classes within themselves."""
+    found = dict(some)
+    for name, paths in every.items() if some else ():
+        if again := {path: value for path, value in paths.items() if steps_of(path)[-1:] == (AGAIN,)}:
+            found[name] = found.get(name, {}) | again
+    return found
+
+
 def filled(row: Row, defaults: Defaults) -> Row:
     """A row with those defaults that it lacks; the same object if it has them all."""
     if defaults:  # the order puts an object before its fields

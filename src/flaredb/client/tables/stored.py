@@ -31,6 +31,9 @@ FORMAT = 2
 VERSION = "flaredb_version"
 """The column of files for the version of a row. Only tables whose version is above 1 have it."""
 
+CHANGED = "="
+"""Begins an alias that is no name. JSON follows: the name of the field, a path, and its first default."""
+
 Row = dict[str, Any]
 """A record as plain JSON."""
 
@@ -141,7 +144,10 @@ class Field(Struct, frozen=True, omit_defaults=True):
     """The class converts no other kind of value to what ``detail`` names."""
 
     aliases: tuple[str, ...] = ()
-    """The attributes and aliases that classes have had for it, except other spellings of its name."""
+    """The attributes and aliases that classes have had for it, except other spellings of its name.
+
+    Those that begin with CHANGED hold ``changed_defaults``, because releases before 0.12 drop unknown properties.
+    """
 
     encodings: dict[str, Encoding] = {}
     """By the path within the field, such as "" or "parts.*.digest". Lists take no step, and "*" is any key."""
@@ -165,6 +171,12 @@ class Field(Struct, frozen=True, omit_defaults=True):
     def first_defaults(self) -> dict[str, Any]:
         """By path: what a stored row has where it lacks a value."""
         return self.absent if self.default is UNSET else {"": self.default} | self.absent
+
+    @property
+    def changed_defaults(self) -> dict[str, Any]:
+        """The first defaults in whose place some class has declared others."""
+        found = (msgspec.json.decode(each[1:]) for each in self.aliases if each.startswith(CHANGED + "["))
+        return {path: default for _, path, default in found}
 
     @property
     def first_default(self) -> Any:
@@ -455,7 +467,14 @@ def _parse(data: bytes) -> Definition:
     found = msgspec.json.decode(data, type=dict).get("format")
     if found not in range(1, FORMAT + 1):
         raise ValueError(f"it has format {found}, and this version of FlareDB knows {FORMAT}: upgrade the client")
-    return msgspec.json.decode(data, type=Definition)
+    stored = msgspec.json.decode(data, type=Definition)
+    return replace(stored, fields=tuple(map(_restored, stored.fields)))
+
+
+def _restored(field: Field) -> Field:
+    """With the first defaults that a release before 0.12 has dropped."""
+    lost = {path: each for path, each in field.changed_defaults.items() if path or repr(each) != repr(field.default)}
+    return replace(field, absent=lost | field.absent) if lost else field
 
 
 def _decimal_part(number: Decimal) -> tuple[int, int, str]:
