@@ -259,6 +259,26 @@ def test_nanoseconds_are_not_dropped_in_silence(db, through):
         through(db, datetime.datetime, Precise(2026, 1, 5))
 
 
+@pytest.mark.parametrize("through", [through_table, through_view, through_queue, through_cache])
+def test_parts_may_point_to_their_model_in_private_but_not_by_a_field(db, through):
+    class Line(pydantic.BaseModel):
+        order: Any = pydantic.Field(None, exclude=True, repr=False)
+        _order: Any = None
+
+    class Order(pydantic.BaseModel):
+        link: str
+        lines: list[Line]
+
+        def model_post_init(self, _):
+            for line in self.lines:
+                setattr(line, self.link, self)
+
+    read = through(db, Order, Order(link="_order", lines=[Line(), Line()]))
+    assert [line._order is read for line in read.lines] == [True, True]
+    with pytest.raises((flaredb.errors.CodecError, TypeError), match="nested more than"):
+        through(db, Order, Order(link="order", lines=[Line(), Line()]))
+
+
 def test_equal_models_have_equal_bytes():
     kind = model(counts=dict[str, int], tags=set[int])
     one, other = kind(counts={"a": 1, "b": 2}, tags=[0, 8]), kind(counts={"b": 2, "a": 1}, tags=[8, 0])

@@ -149,7 +149,8 @@ class _Walk(NamedTuple):
 def _are_equal(given: Any, read: Any) -> bool:
     try:
         return bool(given == read)
-    except ValueError, TypeError, AttributeError, ArithmeticError:  # an array, a missing field or a signalling NaN
+    # An array, a missing field, a signalling NaN, or private attributes that form a cycle.
+    except ValueError, TypeError, AttributeError, ArithmeticError, RecursionError:
         return False
 
 

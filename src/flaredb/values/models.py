@@ -39,7 +39,7 @@ class Model:
         except ValueError, RecursionError:  # Pydantic takes deep nesting for a cycle
             check_nesting(value)
             raise
-        if is_deep_json(data):
+        if self._excludes_fields or is_deep_json(data):  # those may form a cycle that the JSON does not show
             check_nesting(value)
         plain, read = self.read_back(value, data)
         return self._sorted(value, plain), read
@@ -127,6 +127,11 @@ class Model:
             if not any(differences(value, self._validator(name).validate_json(msgspec.json.encode(plain)))):
                 return plain
         return UNSET
+
+    @cached_property
+    def _excludes_fields(self) -> bool:
+        fields = (getattr(kind, "__pydantic_fields__", {}).values() for kind in self.classes)
+        return any(field.exclude for each in fields for field in each)
 
     @property
     def trusts_eq(self) -> bool:
