@@ -2,6 +2,8 @@
 
 import math
 from dataclasses import dataclass, field, make_dataclass, replace
+from datetime import date
+from decimal import Decimal
 from uuid import UUID, uuid4
 
 import msgspec
@@ -182,3 +184,13 @@ def test_a_log_of_new_rows_is_merged_too(users):
         users.load([{"id": n, "email": str(n)}])
     users.load([{"id": 2, "email": "a", "credit": 1}, {"id": 2, "email": "b"}], last_wins=True)
     assert (users.get(2).email, users.get(2).credit) == ("b", 1)
+
+
+@pytest.mark.parametrize("value", [date(2030, 1, 2), UUID(int=1), Decimal("19.99"), {1: "a"}, {"a"}])
+def test_a_dict_is_refused_like_a_record_for_a_value_without_a_type(db, value):
+    inner = make_dataclass("Inner", [("notes", dict)])
+    table = db.table("it", make_dataclass("Kind", [("id", int), ("inner", inner)]), key="id")
+    for given in (inner({"a": [value]}), {"notes": {"a": [value]}}):
+        with pytest.raises(CodecError, match=r"column 'inner'.*declare its type"):
+            table.load([{"id": 1, "inner": given}])
+    assert table.count() == 0

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Set
 from contextlib import suppress
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
 from functools import cached_property
 from typing import Any
+from uuid import UUID
 
-from msgspec import inspect
+from msgspec import UNSET, inspect
 
 from flaredb.client.tables.fields import other_names
 from flaredb.client.tables.records import _NAMES, _alternatives, record_type
+from flaredb.values.comparing import fields_of
 from flaredb.values.models import is_model
 
 _SCALARS: dict[Any, str] = {
@@ -18,6 +24,7 @@ _SCALARS: dict[Any, str] = {
     inspect.TimeDeltaType: "timedelta",
     inspect.AnyType: "any",
 }
+_TYPED = (date, time, timedelta, UUID, Enum, Set)
 _CONTAINERS = (inspect.CollectionType, inspect.TupleType, inspect.DictType)
 
 
@@ -49,6 +56,32 @@ class Shape:
             found = (each.get(name, each.get(type(name))) for each in self._named)
             self._parts[key] = Shape(*(each for each in found if each is not None))
         return self._parts[key]
+
+    def untyped_part(self, value: Any) -> Any:
+        """The first part of a value that no type is declared for, and that JSON cannot hold; otherwise None."""
+        if value is None or isinstance(value, str | int | float):
+            return None
+        is_any = self.scalars == ["any"]
+        parts: Iterable[tuple[Any, Any]]
+        if isinstance(value, Mapping):
+            has_any_keys = is_any or any(isinstance(getattr(i, "key_type", None), inspect.AnyType) for i in self._infos)
+            if has_any_keys and not all(isinstance(key, str) for key in value):
+                return value
+            parts = ((str(key), each) for key, each in value.items())
+        elif isinstance(value, list | tuple):
+            parts = enumerate(value)
+        elif (fields := fields_of(value)) is not None and not is_any:
+            parts = ((name, each) for name, each in fields.items() if each is not UNSET)
+        elif isinstance(value, Decimal):
+            return (
+                value
+                if is_any and value.is_finite() and value not in (value.to_integral_value(), float(value))
+                else None
+            )
+        else:
+            is_missing = type(value).__name__ == "NaTType"
+            return value if is_any and not is_missing and (fields is not None or isinstance(value, _TYPED)) else None
+        return next((found for name, each in parts if (found := self.part(name).untyped_part(each)) is not None), None)
 
 
 def _parts_of(info: Any) -> dict[Any, Any]:
