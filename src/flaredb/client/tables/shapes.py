@@ -72,16 +72,15 @@ class Shape:
             parts = enumerate(value)
         elif (fields := fields_of(value)) is not None and not is_any:
             parts = ((name, each) for name, each in fields.items() if each is not UNSET)
-        elif isinstance(value, Decimal):
-            return (
-                value
-                if is_any and value.is_finite() and value not in (value.to_integral_value(), float(value))
-                else None
-            )
         else:
-            is_missing = type(value).__name__ == "NaTType"
-            return value if is_any and not is_missing and (fields is not None or isinstance(value, _TYPED)) else None
+            return value if is_any and (fields is not None or _needs_type(value)) else None
         return next((found for name, each in parts if (found := self.part(name).untyped_part(each)) is not None), None)
+
+
+def _needs_type(value: Any) -> bool:
+    if isinstance(value, Decimal):  # it is stored as a number
+        return value.is_finite() and value not in (value.to_integral_value(), float(value))
+    return isinstance(value, _TYPED) and type(value).__name__ != "NaTType"
 
 
 def _parts_of(info: Any) -> dict[Any, Any]:
