@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
-from types import GenericAlias
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from types import GenericAlias, UnionType
+from typing import Annotated, Any, Literal, cast, get_args, get_origin, get_type_hints
 
 from msgspec import NODEFAULT, UNSET, json
 from msgspec.structs import replace
@@ -44,7 +44,7 @@ def _walk(annotation: Any, path: Steps, outer: _Outer) -> _Found:
     if (place := next((at for each, at in outer if each == annotation), None)) is not None:
         yield from [((*path, AGAIN), path_of(place))] * (place != path)
         return
-    if sum(get_origin(each) is not Union for each, _ in outer) > DEPTH_MAX:
+    if sum(not isinstance(each, UnionType) for each, _ in outer) > DEPTH_MAX:
         return
     inner = (*outer, (annotation, path))
     if kind is Annotated:
@@ -57,7 +57,7 @@ def _walk(annotation: Any, path: Steps, outer: _Outer) -> _Found:
         yield from _walk(arguments[1], (*path, "*"), outer)
     elif meant := getattr(kind, "__value__", None) or getattr(kind, "__supertype__", None):  # an alias or NewType
         yield from _walk(_specific(meant, annotation), path, inner)
-    elif kind is Union and sum(map(is_tag, path)) < TAGS_MAX and (tagged := _tagged(arguments)):
+    elif isinstance(annotation, UnionType) and sum(map(is_tag, path)) < TAGS_MAX and (tagged := _tagged(arguments)):
         for tag, each in tagged.items():
             yield from _walk(each, (*path, tag), inner)
     else:  # a path cannot tell these classes apart, so it has only the defaults that they share
@@ -137,7 +137,7 @@ def is_stored(kind: Any, name: str) -> bool:
 
 def _may_be_object(annotation: Any) -> bool:
     kind = get_origin(annotation) or annotation
-    return kind is Any or (isinstance(kind, type) and (issubclass(kind, Mapping) or bool(_parts(kind))))
+    return kind is Any or (isinstance(kind, type) and (issubclass(kind, Mapping) or bool(_parts(cast(Any, kind)))))
 
 
 def constant_default(records: RecordType[Any], name: str) -> Any:
