@@ -41,6 +41,7 @@ class _Overlay:
     def __init__(self, txn: Any, written: sqlite3.Connection) -> None:
         self._txn = txn
         self._written = written
+        self._client = txn._client
         self.join, self.lock, self._run, self._operations = txn.join, txn.lock, txn._run, txn._operations
 
     @property
