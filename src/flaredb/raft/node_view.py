@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from .progress import Progress
 from .raft import Raft
@@ -107,6 +107,10 @@ class NodeView:
     def has_one_voter(self) -> bool:
         """True if a single voter decides alone."""
         return self.raft.prs.is_singleton()
+
+    def has_quorum(self, ids: Container[int]) -> bool:
+        """True if these members are a quorum of the voters."""
+        return self.raft.prs.has_quorum(ids)
 
     def quorum_silence(self) -> int:
         """Time since this leader sent the latest heartbeats that a quorum has answered."""

@@ -33,9 +33,9 @@ CHOOSING = pytest.mark.parametrize("kind", ["try_one_pc", "use_async_commit"])
 
 
 class Followers(Rig):
-    def __init__(self, config=CONFIG):
-        super().__init__(config)
-        self.follower, self.third = (node for node in self.live() if node is not self.leader)
+    def __init__(self, config=CONFIG, stores=3):
+        super().__init__(config, stores=stores)
+        self.follower, self.third, *_ = (node for node in self.live() if node is not self.leader)
         assert not self.do(prewrite(self.take_ts(), KEY, try_one_pc=True)).errors
         assert self.follow(KvGet(KEY, self.take_ts())) == b"v"
         self.sent.clear()
@@ -151,8 +151,22 @@ def test_a_new_leader_commits_above_the_reads_that_the_old_one_has_noted(rig):
     assert rig.call(rig.third, rig.region, delayed).one_pc_commit_ts > ts
 
 
-def test_a_leader_that_is_cut_off_names_no_index():
-    rig = Followers(CONFIG.changed(read_mode="read-index"))
+def test_a_follower_that_makes_a_quorum_with_its_leader_needs_no_round(rig):
+    rig.drop = lambda message: not isinstance(message, ExtraMessage)
+    assert rig.follow(newest()) == b"v"
+
+
+def test_a_response_of_an_earlier_term_is_not_used(rig):
+    held = rig.hold(lambda message: type(message) is ReadIndexResponse)
+    reading = rig.ask_follower(newest())
+    rig.run_until(lambda: held)
+    held[0].term -= 1
+    rig.deliver(held)
+    assert type(rig.answered(reading, rig.follower)) is NotLeader
+
+
+def test_a_leader_that_is_cut_off_with_one_of_four_followers_names_no_index():
+    rig = Followers(stores=5)
     rig.drop = lambda message: not isinstance(message, ExtraMessage) and message.to_store == rig.leader.id
     rig.follow(newest())
     assert rig.requests[0].to_store == rig.leader.id

@@ -146,9 +146,8 @@ def test_nor_a_client_without_stamps():
     assert rig.answer(Get(0, KEY), stamp=None) is NO_ANSWER
 
 
-@pytest.mark.parametrize("command", [Get(0, KEY), single_get(KEY)], ids=["raw", "database"])
-def test_no_lease_covers_the_read_of_a_follower(command):
-    rig = Machines()
+def test_no_lease_covers_the_raw_read_of_a_follower():
+    rig, command = Machines(), Get(0, KEY)
     follower = next(node for node in rig.live() if node is not rig.old)
     rig.call(follower, rig.region, command, replica_read=True)
     rig.drop = lambda envelope: (

@@ -37,8 +37,8 @@ def lock(ts: int, *keys: bytes, **fields: Any) -> TxnWrite:
 class Rig(Cluster):
     """One region on three stores, and its leader."""
 
-    def __init__(self, config: StoreConfig = CONFIG, seed: int = 1) -> None:
-        super().__init__([region(1)], config=config, seed=seed)
+    def __init__(self, config: StoreConfig = CONFIG, seed: int = 1, stores: int = 3) -> None:
+        super().__init__([region(1, stores=range(1, stores + 1))], stores, config=config, seed=seed)
         self.leader = self.await_leader(1)
 
     @property

@@ -77,7 +77,8 @@ def on_read_index_response(store: StoreState, response: ReadIndexResponse) -> No
     if peer is None or (current := peer.reads.round) is None or response.name != current.names[0]:
         return
     store.touched.add(response.region_id)
-    if not response.index or (response.index > peer.applied_index and _cannot_catch_up(store, peer)):
+    is_outdated = response.term < peer.term  # another leader may have been elected before the response was made
+    if not response.index or is_outdated or (response.index > peer.applied_index and _cannot_catch_up(store, peer)):
         _refuse(store, peer, rounds.end_round(peer))
         return
     noted, refused_keys = [], set(response.refused_keys)

@@ -1,9 +1,13 @@
 """The leader's side of a follower's reads of the database (ADR 118). The follower's side is in rounds.py.
 
-A request for a read index is a read like any other: it passes the checks of checks.py, and runs once a round has
-confirmed the leader. Then the leader notes the timestamp and the keys, as if it served those reads itself. So every
+A request for a read index is a read like any other: it passes the checks of checks.py, and runs once the leader is
+confirmed. Then the leader notes the timestamp and the keys, as if it served those reads itself. So every
 commit that chooses its timestamp from now on chooses one above them. It waits until those that have chosen already are
 applied, and responds with its applied index.
+
+A request confirms the leader by itself if the two replicas are a quorum. The follower sent it after its reads had
+arrived, and had then voted in no later term than the leader's. Nor has the leader, so no other had been elected. The
+follower accepts the response only if that still holds for itself. With more voters, a round confirms the leader.
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ from __future__ import annotations
 from flaredb.model.commands import ReadIndex, Request
 from flaredb.model.errors import NotLeader
 from flaredb.store.intake import await_timestamp, take_request
+from flaredb.store.reads import rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deciding import can_decide
@@ -20,6 +25,19 @@ from flaredb.wire.peers.messages import ReadIndexRequest
 def on_read_index_request(store: StoreState, asked: ReadIndexRequest) -> None:
     """Admit a follower's request. ``StoreState.reply`` sends the response, or the refusal."""
     take_request(store, Request(None, ReadIndex(asked), asked.region_id, asked.version, asked.to_peer, asked.to_store))
+
+
+def confirm_by_askers(peer: Peer) -> None:
+    """Confirm the waiting requests of followers that form a quorum with this leader."""
+    node, reads = peer.node, peer.reads
+    confirmed: list[Request] = []
+    others: list[Request] = []
+    for request in reads.waiting:
+        asker = peer.region.peer_on(request.command.asked.from_store) if type(request.command) is ReadIndex else None
+        (confirmed if asker and node.has_quorum((peer.meta.id, asker.id)) else others).append(request)
+    if confirmed and peer.is_leader and node.commit_to_current_term():
+        rounds.confirm(peer, node.committed, confirmed)
+        reads.waiting = others
 
 
 def run_read_index(store: StoreState, peer: Peer, request: Request, command: ReadIndex) -> None:

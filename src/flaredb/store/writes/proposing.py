@@ -10,7 +10,7 @@ from flaredb.model.errors import StaleCommand
 from flaredb.store.expiry.timekeeping import depends_on_time
 from flaredb.store.intake import admit, await_clock, await_region
 from flaredb.store.ranges.merging import continue_merges
-from flaredb.store.reads import follower_reads, rounds
+from flaredb.store.reads import follower_reads, read_index, rounds
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.deciding import can_decide, decide_txns
@@ -45,6 +45,7 @@ def propose(store: StoreState) -> None:
             delays.end(region_id)
         if peer.reads.waiting:
             rounds.confirm_by_lease(peer, store.time.clock)
+            read_index.confirm_by_askers(peer)
             follower_reads.start_round(store, peer)
 
 
