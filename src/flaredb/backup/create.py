@@ -49,6 +49,7 @@ from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.backup import BackupDenied, BackupFailed, StoreBackup
 from flaredb.rpc.pd import PdClient
+from flaredb.rpc.shielding import shielded
 from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from flaredb.wire.states import decode_region
@@ -198,7 +199,7 @@ async def _uninterrupted[T](work: Callable[..., T], *arguments: object) -> T:
     """Run ``work`` in a thread. A cancellation waits for it, so that the marker is removed, and is removed last."""
     done = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
     try:
-        return await asyncio.shield(done)
+        return await shielded(done)
     finally:
         await asyncio.gather(done, return_exceptions=True)
 

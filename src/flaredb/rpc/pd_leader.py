@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from flaredb.model.pd_errors import PdAbsent, PdUnavailable
 from flaredb.rpc.background import Background
 from flaredb.rpc.pd_search import LeaderSearch, Membership
+from flaredb.rpc.shielding import shielded
 
 SKIPPED_REFRESHES = range(5, 14)
 """How many in a row are skipped while PD is busy. It is random, or clients that began together would ask together."""
@@ -87,7 +88,7 @@ class PdLeader:
             raise PdUnavailable("the client was closed")
         if self._address:
             return self._address
-        found = await asyncio.shield(self._refresh())
+        found = await shielded(self._refresh())
         if isinstance(found, Exception):
             raise found
         return found

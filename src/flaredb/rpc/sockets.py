@@ -20,6 +20,7 @@ from flaredb.model.outcomes import OUT_OF_MEMORY
 from flaredb.rpc import tcp
 from flaredb.rpc.connection import GREETING, Connection
 from flaredb.rpc.descriptors import close_own, own
+from flaredb.rpc.shielding import shielded
 from flaredb.wire.http2 import ConnectionFault, Status
 
 UNIX = "unix:"
@@ -304,8 +305,7 @@ async def _resolve(address: str) -> tuple[str, list[tuple[int, Any]]]:
     except ValueError as error:
         raise socket.gaierror(socket.EAI_NONAME, str(error)) from error
     lookup = asyncio.ensure_future(asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM))
-    lookup.add_done_callback(lambda done: done.cancelled() or done.exception())
-    found = await asyncio.shield(lookup)  # uvloop logs the failure of a lookup that was cancelled
+    found = await shielded(lookup)  # uvloop logs the failure of a lookup that was cancelled
     return host, [(family, target) for family, _, _, _, target in found]
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Protocol
 
+from flaredb.rpc.shielding import shielded
+
 
 class AsyncPending[T](Protocol):
     """A running plan that a coroutine can wait for. It goes on if the wait is cancelled."""
@@ -45,7 +47,7 @@ class FuturePending:
 
     async def result(self) -> Any:
         """Wait for the plan's result. Errors: the plan's."""
-        return await asyncio.shield(self._future)
+        return await shielded(self._future)
 
 
 def _retrieve(future: asyncio.Future[Any]) -> None:

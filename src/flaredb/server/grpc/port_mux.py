@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, cast
 
 from flaredb.model.address import Address
 from flaredb.rpc.background import Background
+from flaredb.rpc.shielding import shielded
 from flaredb.security.rights import Right
 from flaredb.server.grpc.server import Http2Protocol, Http2Server
 from flaredb.server.listening import ANY_CONNECTIONS, ConnectionLimits, Listener
@@ -121,7 +122,7 @@ class PortMux:
         if self._http is None:
             self._http = asyncio.ensure_future(self._load())
         try:
-            make = await asyncio.shield(self._http)
+            make = await shielded(self._http)
         except Exception as error:
             log_event(log, logging.ERROR, "the HTTP pages cannot be loaded", error=repr(error))
             self._http = None  # the next request tries again
