@@ -24,6 +24,7 @@ from flaredb.sim.options import SimOptions, draw_plans
 from flaredb.sim.run import Report, run
 from flaredb.sim.settings import drawn
 from flaredb.sim.shrink import shrink
+from flaredb.sim.world import World
 from flaredb.store.hibernation import sleep
 from flaredb.store.reads import lone_get, rounds
 from flaredb.store.reads.empty_ranges import EmptyRanges
@@ -115,7 +116,13 @@ def used(monkeypatch: pytest.MonkeyPatch) -> set[str]:
         finally:
             found.intersection_update(before)
 
-    true_step = PdMember.step
+    def close(world: World) -> None:  # its last steps run after the switches are undone
+        before = set(found)
+        true_close(world)
+        found.intersection_update(before)
+
+    true_step, true_close = PdMember.step, World.close
+    monkeypatch.setattr(World, "close", close)
     monkeypatch.setattr(PdMember, "step", step)
     for name, (owner, attribute, is_use) in USES.items():
         monkeypatch.setattr(owner, attribute, spy(name, getattr(owner, attribute), is_use))

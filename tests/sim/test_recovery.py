@@ -48,7 +48,7 @@ BUGS = {
         [(abandoned, "BACKLOG_MAX", 1 << 30)],
         RecoveryRun,
         "calls succeed|backlog",
-        20515,
+        20858,
     ),
     "clients leave all proxies at once": (
         [(timestamp_proxy._Client, "_respond", send_away), (ProxyLink, "handle", avoid_all)],
