@@ -89,7 +89,22 @@ async def finished_job_has_moved(rig, db, guesses):
     return (job if guesses else replace(job, _queue=jobs_of(db))).done(), former
 
 
+def view_update(locked=()):
+    async def situation(rig, db, guesses):
+        view = db.view("n/", "json")
+        await view.put("a", 1, ttl=HOUR)
+
+        def in_transaction(txn):
+            return view.within(txn).update("a", lambda old: old + 1)
+
+        return view.update("a", lambda old: old + 1) if guesses else db.run_transaction(in_transaction), locked
+
+    return situation
+
+
 SITUATIONS = {
+    "a value that expires is updated": view_update(),
+    "an updated value is locked": view_update([b"n/a"]),
     "a new row is locked": table_write("insert", Page(9, "/9"), [row(9)]),
     "the row exists": table_write("insert", Page(1, "/9")),
     "the row exists, and is locked": table_write("insert", Page(1, "/9"), [row(1)]),
@@ -127,7 +142,7 @@ def test_a_guess_changes_nothing(name, off, bounds):
 def test_every_module_that_guesses_has_situations():
     files = Path(flaredb.__file__).parent.rglob("*.py")
     guessing = {file.name for file in files if re.search(r"\._write_if\(", file.read_text())}
-    assert guessing == {"aio_writes.py", "sync_writes.py", "database_jobs.py"}
+    assert guessing == {"aio_writes.py", "sync_writes.py", "database_jobs.py", "aio_database.py", "sync_database.py"}
 
 
 def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():

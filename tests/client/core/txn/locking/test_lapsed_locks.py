@@ -14,6 +14,7 @@ from flaredb.txn.commands import CheckReads, PessimisticLock
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.test_plans import Interrupted
 from tests.client.test_database import conflicts
+from tests.rivals import as_rival
 
 any_isolation = pytest.mark.parametrize("isolation", ["serializable", "snapshot"])
 
@@ -79,7 +80,7 @@ def test_a_later_attempt_holds_its_locks_as_long_as_the_first(db, clock):
             raise ConflictError("lost", key=b"setting")
         first = txn.get_for_update(b"a")
         clock.now += 15
-        with suppress(LockTimeoutError):
+        with suppress(LockTimeoutError), as_rival():
             transfer(db)
         return int(first), int(txn.get_for_update(b"b"))
 
