@@ -7,18 +7,22 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, Literal, cast, overload
+from typing import Any, Generic, Literal, TypeVar, cast, overload
 
 import msgspec
 
 from flaredb.tuples import Key, pack, unpack
 from flaredb.values.checks import Checked
 
+K = TypeVar("K")
+V = TypeVar("V")
+
+
 Name = Literal["utf-8", "json", "msgpack"]
 
 
 @dataclass(frozen=True, slots=True)
-class Codec[K, V]:
+class Codec(Generic[K, V]):
     """Functions that encode and decode keys and values.
 
     Equal values must give equal bytes, or compare_and_swap finds them different.

@@ -10,16 +10,20 @@ from __future__ import annotations
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from binascii import crc32
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from flaredb.client.core.limits import ClientOptions, check_range, prefix_end
 from flaredb.model.keys import shared_bytes
+
+T = TypeVar("T")
+
 
 _VERSION = b"\x01"
 _HEAD_BYTES = 5
 
 
 @dataclass(frozen=True)
-class Page[T]:
+class Page(Generic[T]):
     """One page of a range, as ``page`` returns it."""
 
     records: list[T]

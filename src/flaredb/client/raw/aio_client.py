@@ -8,7 +8,7 @@ import sys
 import warnings
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, Unpack, cast, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, Unpack, cast, overload
 
 from flaredb.client.core.errors import WrongLoopError
 from flaredb.client.core.limits import ClientOptions, Timeout
@@ -30,8 +30,10 @@ else:
     [AsyncTypedClient] = lazy_types("flaredb.client.raw.aio_typed", "AsyncTypedClient")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
+T = TypeVar("T")
 
-class _Call[T](asyncio.Future[T]):
+
+class _Call(asyncio.Future[T]):
     """Reports its cancellation at once: the next write may begin before the cancelled task runs again."""
 
     __slots__ = ("core",)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.views.aio_view import View
@@ -15,8 +15,11 @@ if TYPE_CHECKING:
 else:
     [Database] = lazy_types("flaredb.client.database.aio_database", "Database")
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class AsyncTypedClient[K, V](View[K, V]):
+
+class AsyncTypedClient(View[K, V]):
     """What ``connect(codec=...)`` returns: a View of all raw data, with keys of type K and values of type V."""
 
     raw: AsyncCalls
@@ -30,7 +33,7 @@ class AsyncTypedClient[K, V](View[K, V]):
         await self.raw.close()
 
 
-class TypedDatabase[K, V](View[K, V]):
+class TypedDatabase(View[K, V]):
     """What ``open(codec=...)`` returns: a View of the whole database, with keys of type K and values of type V."""
 
     raw: Database

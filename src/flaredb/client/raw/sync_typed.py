@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.client.views.coding import Coding
@@ -15,8 +15,11 @@ if TYPE_CHECKING:
 else:
     [Database] = lazy_types("flaredb.client.database.sync_database", "Database")
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class TypedClient[K, V](View[K, V]):
+
+class TypedClient(View[K, V]):
     """What ``connect(codec=...)`` returns: a View of all raw data, with keys of type K and values of type V."""
 
     raw: SyncCalls
@@ -30,7 +33,7 @@ class TypedClient[K, V](View[K, V]):
         self.raw.close()
 
 
-class TypedDatabase[K, V](View[K, V]):
+class TypedDatabase(View[K, V]):
     """What ``open(codec=...)`` returns: a View of the whole database, with keys of type K and values of type V."""
 
     raw: Database

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -35,6 +35,9 @@ from flaredb.client.tables.stored import (
 )
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.client.views.joining import client_of
+
+R = TypeVar("R")
+
 
 Keys = list[bytes]
 
@@ -76,7 +79,7 @@ class _Guard:
             txn.join().require_value(self._key, self._value, is_stable=True)
 
 
-class Rows[R]:
+class Rows(Generic[R]):
     """One write to a table in a transaction: ``read`` the rows, set their changes, and ``write``."""
 
     definition: Definition

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, overload
+from typing import Any, TypeVar, overload
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.txn.commit.outside_writes import repeatable
@@ -25,10 +25,13 @@ from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
 from flaredb.codecs import Codec
 
+R = TypeVar("R")
+
+
 OnProgress = Callable[[Progress], object]
 
 
-class Table[R](TableWrites[R]):
+class Table(TableWrites[R]):
     """Records with a primary key and indexes, from ``db.table``. Each call is a transaction, retried after conflicts.
 
     Writes maintain all indexes that are stored with the table, even those that this program does not declare.

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import msgspec
 from msgspec import UNSET
@@ -48,6 +48,9 @@ from flaredb.client.tables.versions import Upgrades, Versions
 from flaredb.tuples import Key, pack, pack_part
 from flaredb.values.models import is_model
 
+R = TypeVar("R")
+
+
 CONFIRM_AGAIN_S = 1
 """Reads by key that miss their row read the definition at most this often."""
 
@@ -79,7 +82,7 @@ class Unique:
 Indexes = Mapping[str, str | Each | Unique | Sequence[str | Each]]
 
 
-class Declaration[R]:
+class Declaration(Generic[R]):
     """The arguments of ``db.table``. Errors: TypeError, ValueError."""
 
     _key_attributes: Sequence[str] = ()

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, is_dataclass
 from difflib import get_close_matches
 from enum import Flag
-from typing import Any
+from typing import Any, Generic, TypeVar
 from uuid import UUID
 
 import msgspec
@@ -23,6 +23,9 @@ from flaredb.values.changes import changes
 from flaredb.values.checks import Checked, settled
 from flaredb.values.formats import real_time, time_base, to_builtin
 from flaredb.values.models import is_model, model_of
+
+R = TypeVar("R")
+
 
 _COLLECTIONS = (list, tuple, set, frozenset, dict)
 _SAMPLES: dict[str, tuple[Any, Any]] = {
@@ -59,7 +62,7 @@ class _Field:
     factory: Any
 
 
-class RecordType[R]:
+class RecordType(Generic[R]):
     """The records of a dataclass or Struct. ``record_type`` makes one."""
 
     decode: Callable[[bytes], R]
@@ -254,7 +257,7 @@ class RecordType[R]:
         return msgspec.json.decode(msgspec.json.encode(value, enc_hook=to_builtin))
 
 
-class _PydanticType[R](RecordType[R]):
+class _PydanticType(RecordType[R]):
     """Rows have the names of fields, not their aliases."""
 
     def __init__(self, kind: Any) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
 from flaredb.client.core.limits import Timeout, check_deleted_tuples, empty_bound
@@ -18,11 +18,14 @@ from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Transaction
 
+R = TypeVar("R")
+
+
 DELETED_AT_ONCE = 1024
 """At most so many rows are in memory, to find their index entries; fewer if they exceed BYTES_AT_ONCE."""
 
 
-class RangeDeletes[R](Query[R]):
+class RangeDeletes(Query[R]):
     """The queries of a table or an index, and the delete of what they find."""
 
     _source: Source | Transaction

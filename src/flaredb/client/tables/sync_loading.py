@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import closing
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
@@ -17,12 +17,15 @@ from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.tables.sync_writes import TableWrites, Ttl
 from flaredb.model.limits import MIB
 
+R = TypeVar("R")
+
+
 BATCH_ROWS = 1_000
 BATCH_BYTES = MIB
 """A batch ends with the record that takes it to this size."""
 
 
-class Loading[R]:
+class Loading(Generic[R]):
     """One call of Table.load. Rows take effect in their order, wherever the batches end."""
 
     def __init__(

@@ -7,7 +7,7 @@ from copy import copy
 from functools import partial
 from inspect import iscoroutinefunction
 from itertools import islice
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
@@ -26,12 +26,15 @@ from flaredb.model.limits import MIB
 from flaredb.values.formats import to_builtin
 from flaredb.values.models import is_model, model_of
 
+R = TypeVar("R")
+
+
 BATCH_ROWS = 256
 BATCH_BYTES = MIB
 """A batch ends with the row that takes it to this size."""
 
 
-class RangeUpdates[R](RangeDeletes[R]):
+class RangeUpdates(RangeDeletes[R]):
     """The queries of a table or an index, and the update and delete of what they find."""
 
     def update_range(
@@ -66,11 +69,11 @@ class RangeUpdates[R](RangeDeletes[R]):
         return update.in_batches(self._source)
 
 
-class IndexWrites[R](Index[R], RangeUpdates[R]):
+class IndexWrites(Index[R], RangeUpdates[R]):
     """An index of a table, or of ``table.within(txn)``, through which records can also be updated and deleted."""
 
 
-class _Update[R]:
+class _Update(Generic[R]):
     """One call of update_range."""
 
     def __init__(

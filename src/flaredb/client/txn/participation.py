@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Protocol, cast
+from typing import Any, Generic, Protocol, TypeVar, cast
 
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.errors import ClosedError, ConflictError, shown
@@ -19,6 +19,8 @@ from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.client.core.txn.state.transaction import Phase, TxnState
 from flaredb.txn.clauses import mark_of
 
+Order = TypeVar("Order")
+
 
 class Participant(Protocol):
     """A recipe that has work to do when the commit begins."""
@@ -27,7 +29,7 @@ class Participant(Protocol):
         """Write to ``txn``, or add conditions to its commit. A coroutine if the transaction is asyncio's."""
 
 
-class Participation[Order]:
+class Participation(Generic[Order]):
     """A transaction as recipes see it. The commit checks their conditions at its timestamp, whatever the isolation."""
 
     __slots__ = ("_core", "_is_closed", "_participants", "_txn", "order")

@@ -8,7 +8,7 @@ from contextvars import copy_context
 from datetime import timedelta
 from functools import partial
 from itertools import count, starmap, tee
-from typing import Any, Literal, Unpack, overload
+from typing import Any, Literal, TypeVar, Unpack, overload
 
 from flaredb.client.calls.aio_paging import read_page
 from flaredb.client.calls.usage import checked_pairs, refuses_lone_bound
@@ -38,6 +38,10 @@ from flaredb.client.views.joining import client_of
 from flaredb.model.errors import TIMEOUT_SENTENCE
 from flaredb.tuples import unpack
 
+K = TypeVar("K")
+V = TypeVar("V")
+
+
 Ttl = float | timedelta
 
 SWAPS_MAX = 3
@@ -47,7 +51,7 @@ SWAP_S_MIN = 0.5
 """A swap gets this long even if earlier attempts have used up the time, or its outcome would be unknown."""
 
 
-class TypedReads[K, V](AsyncTypedDictReads[K, V]):
+class TypedReads(AsyncTypedDictReads[K, V]):
     """Reads of the keys below a prefix, which is no part of K. Guarantees and errors are those of ``raw``.
 
     Errors: also CodecError, for a key or value that the codec does not understand.
@@ -262,7 +266,7 @@ class _Attempts:
             )
 
 
-class TypedWrites[K, V](TypedReads[K, V], AsyncTypedDictWrites[K, V]):
+class TypedWrites(TypedReads[K, V], AsyncTypedDictWrites[K, V]):
     """Reads and writes of the keys below a prefix. ``ttl``: seconds or a timedelta until a value expires.
 
     Errors: also CodecError, for a key or value that could not be read back.

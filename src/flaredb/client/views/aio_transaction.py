@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
@@ -21,8 +21,11 @@ else:
     [AsyncCallOrder] = lazy_types("flaredb.client.txn.call_order", "AsyncCallOrder")
     [Participation] = lazy_types("flaredb.client.txn.participation", "Participation")
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class TypedSnapshot[K, V](TypedReads[K, V]):
+
+class TypedSnapshot(TypedReads[K, V]):
     """A snapshot as a view sees it, from ``view.snapshot()`` or ``view.within(snapshot)``."""
 
     _calls: Snapshot
@@ -62,7 +65,7 @@ class TypedSnapshot[K, V](TypedReads[K, V]):
         await self._calls.__aexit__(kind, error, at)
 
 
-class TypedUnchecked[K, V](TypedReads[K, V]):
+class TypedUnchecked(TypedReads[K, V]):
     """The unchecked reads of a transaction as a view sees them. Other views and tables join them with ``within``."""
 
     _calls: UncheckedReads
@@ -73,7 +76,7 @@ class TypedUnchecked[K, V](TypedReads[K, V]):
         return self._calls
 
 
-class TypedTransaction[K, V](TypedWrites[K, V]):
+class TypedTransaction(TypedWrites[K, V]):
     """A transaction as a view sees it, from ``view.transaction()`` or ``view.within(txn)``.
 
     ``commit``, ``rollback`` and ``with`` end the whole transaction, with the writes of all views that have joined it.

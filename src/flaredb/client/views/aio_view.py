@@ -6,7 +6,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
 from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.core.limits import Buffer, Timeout
@@ -34,8 +34,11 @@ else:
         "flaredb.client.txn.aio_transaction", "Snapshot", "Transaction", "UncheckedReads"
     )
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class View[K, V](TypedWrites[K, V]):
+
+class View(TypedWrites[K, V]):
     """What ``db.view(prefix, codec)`` returns: the keys under a prefix as type K, and their values as type V.
 
     It has all calls of ``db``, with their guarantees and errors; reads also raise CodecError for what the codec does

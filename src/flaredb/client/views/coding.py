@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
 from flaredb.client.core.errors import CodecError, shown
 from flaredb.client.core.limits import Buffer, Timeout, as_bytes, overlap, prefix_end
@@ -20,6 +20,9 @@ from flaredb.values.errors import ChangedError
 
 if TYPE_CHECKING:
     from flaredb.client.core.txn.operations import TxnOperations
+
+V = TypeVar("V")
+K = TypeVar("K")
 
 
 STORED_NONE = object()
@@ -38,7 +41,7 @@ def given(raw: RawOptions, timeout: Timeout, **more: Any) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, slots=True)
-class TypedSwapResult[V]:
+class TypedSwapResult(Generic[V]):
     """Result of a view's compare_and_swap; true if it swapped."""
 
     swapped: bool
@@ -49,7 +52,7 @@ class TypedSwapResult[V]:
         return self.swapped
 
 
-class Coding[K, V]:
+class Coding(Generic[K, V]):
     """A codec below a prefix."""
 
     def __init__(self, codec: Codec[K, V], prefix: bytes = b"") -> None:

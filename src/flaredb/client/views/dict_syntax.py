@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, MutableMapping
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.mapping import StoredMapping
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class TypedDictReads[K, V]:
+
+class TypedDictReads(Generic[K, V]):
     """``view[key]``, ``key in view``, keys, values and items."""
 
     _calls: Any
@@ -47,7 +50,7 @@ class TypedDictReads[K, V]:
         return self.scan(prefix=prefix)
 
 
-class TypedDictWrites[K, V]:
+class TypedDictWrites(Generic[K, V]):
     """``view[key] = value`` and ``del view[key]``."""
 
     _calls: Any
@@ -65,7 +68,7 @@ class TypedDictWrites[K, V]:
         return StoredMapping(self)
 
 
-class AsyncTypedDictReads[K, V]:
+class AsyncTypedDictReads(Generic[K, V]):
     """keys, values and items. A view for asyncio has none of the syntax: its reads need ``await``."""
 
     def scan(self, *args: Any, **named: Any) -> AsyncIterator[Any]:
@@ -85,5 +88,5 @@ class AsyncTypedDictReads[K, V]:
         return self.scan(prefix=prefix)
 
 
-class AsyncTypedDictWrites[K, V]:
+class AsyncTypedDictWrites(Generic[K, V]):
     """See AsyncTypedDictReads."""

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from flaredb.client.views.coding import Coding
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class TypedEvent[K, V]:
+
+class TypedEvent(Generic[K, V]):
     """One change of one key of a view."""
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:
@@ -50,7 +53,7 @@ class TypedEvent[K, V]:
         return f"TypedEvent(key={self.key!r}, {change})"
 
 
-class TypedCommitted[K, V]:
+class TypedCommitted(Generic[K, V]):
     """The changes that one transaction has made in a view."""
 
     def __init__(self, raw: Any, coding: Coding[K, V]) -> None:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
 from contextlib import suppress
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from flaredb.client.core.results import REQUIRED
 
+K = TypeVar("K")
+V = TypeVar("V")
 
-class StoredMapping[K, V](MutableMapping[K, V]):
+
+class StoredMapping(MutableMapping[K, V]):
     """The pairs of a database, transaction or view, by its ``mapping()``, in the order of the keys. It caches nothing.
 
     On a database each method is atomic, and an iteration shows one moment. ``len`` counts all keys.
@@ -80,14 +83,14 @@ class StoredMapping[K, V](MutableMapping[K, V]):
         self._view.delete_range(everything=True)
 
 
-class _Items[K, V](ItemsView[K, V]):
+class _Items(ItemsView[K, V]):
     _mapping: StoredMapping[K, V]
 
     def __iter__(self) -> Iterator[tuple[K, V]]:
         return cast("Iterator[tuple[K, V]]", iter(self._mapping._view.items()))
 
 
-class _Values[V](ValuesView[V]):
+class _Values(ValuesView[V]):
     _mapping: StoredMapping[Any, V]
 
     def __iter__(self) -> Iterator[V]:
