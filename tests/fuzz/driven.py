@@ -16,7 +16,7 @@ class FakeCall:
     """Stands for a Stream whose client takes every answer at once."""
 
     is_paused = is_closed = False
-    description = ""
+    description = refusal = ""
     round_trip_us = int
     unsent_bytes = 0
     remaining_s = 1.0
