@@ -11,7 +11,7 @@ import pytest
 
 from flaredb.cli.kv import csv_rows
 from flaredb.cli.kv.formats import BadLine, read_entries
-from flaredb.model.limits import NESTING_MAX
+from flaredb.values import NESTING_MAX
 from tests.cli.rig import run
 
 PAIRS = {b"rye": b"2,40", b"oat": "crème".encode()}

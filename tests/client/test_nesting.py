@@ -8,9 +8,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flaredb import CodecError
-from flaredb.model.limits import NESTING_MAX
 from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
+from flaredb.values import NESTING_MAX
 from flaredb.values.nesting import is_deep_json
 from tests.client.test_round_trips import WAYS, plain
 

@@ -26,7 +26,3 @@ def lease_ms_max(election_ticks: int, tick_ms: int) -> int:
     """
     promise_ms = (election_ticks - 2) * tick_ms - 1
     return promise_ms * (100 - CLOCK_RATE_PERCENT) // (100 + CLOCK_RATE_PERCENT)
-
-
-NESTING_MAX = 200
-"""Of lists, dicts and records in a value that a codec, a table or a command writes. The outermost one counts."""

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, inspect
 
-from flaredb.model.limits import NESTING_MAX
+from flaredb.values import NESTING_MAX
 from flaredb.values.changes import Change, changes, compare_fields, name_unfit_part
 from flaredb.values.comparing import field_names, fields_of
 from flaredb.values.declared import declared_type

@@ -8,7 +8,7 @@ from itertools import chain, compress, repeat
 from operator import is_, methodcaller
 from typing import Any
 
-from flaredb.model.limits import NESTING_MAX
+from flaredb.values import NESTING_MAX
 from flaredb.values.comparing import COLLECTIONS, field_names
 from flaredb.values.errors import ChangedError
 

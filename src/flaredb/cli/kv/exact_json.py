@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from flaredb.cli.cells import CONTROL
-from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX, NESTING_MAX
+from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX
+from flaredb.values import NESTING_MAX
 
 _TOO_DEEP = f"arrays and objects are nested more than {NESTING_MAX} deep"
 

@@ -29,15 +29,13 @@ def on_read_index_request(store: StoreState, asked: ReadIndexRequest) -> None:
 
 def confirm_by_askers(peer: Peer) -> None:
     """Confirm the waiting requests of followers that form a quorum with this leader."""
-    node, reads = peer.node, peer.reads
-    confirmed: list[Request] = []
-    others: list[Request] = []
-    for request in reads.waiting:
+
+    def makes_quorum(request: Request) -> bool:
         asker = peer.region.peer_on(request.command.asked.from_store) if type(request.command) is ReadIndex else None
-        (confirmed if asker and node.has_quorum((peer.meta.id, asker.id)) else others).append(request)
-    if confirmed and peer.is_leader and node.commit_to_current_term():
-        rounds.confirm(peer, node.committed, confirmed)
-        reads.waiting = others
+        return asker is not None and peer.node.has_quorum((peer.meta.id, asker.id))
+
+    if peer.reads.waiting and peer.is_leader and peer.node.commit_to_current_term():
+        rounds.confirm_proven(peer, makes_quorum)
 
 
 def run_read_index(store: StoreState, peer: Peer, request: Request, command: ReadIndex) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from itertools import groupby
+from itertools import filterfalse, groupby
 from operator import attrgetter
 
 from flaredb.model.clocks import ClusterClock
@@ -38,6 +38,13 @@ def confirm_by_lease(peer: Peer, clocks: ClusterClock) -> None:
         reads.counts.by_lease += len(covered)
         reads.confirmed.append((peer.node.committed, covered))
         reads.waiting = others
+
+
+def confirm_proven(peer: Peer, is_proven: Callable[[Request], bool]) -> None:
+    """Confirm the waiting reads that bring their own proof of this leader (read_index.py)."""
+    if proven := list(filter(is_proven, peer.reads.waiting)):
+        peer.reads.waiting = list(filterfalse(is_proven, peer.reads.waiting))
+        confirm(peer, peer.node.committed, proven)
 
 
 def count_by_lease(peer: Peer) -> None:
