@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from base64 import b64decode
 from copy import copy
-from dataclasses import make_dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum, Flag, IntEnum
@@ -113,3 +113,19 @@ def test_a_class_does_not_contradict_what_an_earlier_release_has_recorded_of_it(
     db[LAYOUT.definition] = before + after
     assert after
     assert table.check()
+
+
+type Many[T] = list[T]
+
+
+@dataclass
+class Box[T]:
+    item: T
+
+
+@pytest.mark.parametrize(("generic", "value"), [(Many, [Size.L]), (Box, Box(Size.L))])
+def test_a_renumbered_enum_is_noticed_as_the_argument_of_a_generic_type(db, generic, value):
+    old, (new, _) = store(db, generic[Size], value), program(db, [("it", generic[Inserted])])
+    with pytest.raises(CodecError, match="is misread"):
+        new.get(1)
+    assert old.get(1).it == value

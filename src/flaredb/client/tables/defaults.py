@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal, cast, get_args, get_origin, get_type
 from msgspec import NODEFAULT, UNSET, json
 from msgspec.structs import replace
 
-from flaredb.client.tables.encodings import DEPTH_MAX
+from flaredb.client.tables.encodings import DEPTH_MAX, specific
 from flaredb.client.tables.factories import annotated_fields, is_present_time
 from flaredb.client.tables.filling import AGAIN, Steps, is_tag, path_of, tag_step, with_recursion
 from flaredb.client.tables.records import RecordType, record_type
@@ -52,11 +52,11 @@ def _walk(annotation: Any, path: Steps, outer: _Outer) -> _Found:
     elif isinstance(kind, type) and (parts := _parts(kind)):
         yield from (((*path, name), default) for name, default in _own_defaults(kind).items())
         for steps, hint in parts:
-            yield from _walk(_specific(hint, annotation), (*path, *steps), inner)
+            yield from _walk(specific(hint, annotation), (*path, *steps), inner)
     elif isinstance(kind, type) and issubclass(kind, Mapping) and len(arguments) == 2:
         yield from _walk(arguments[1], (*path, "*"), outer)
     elif meant := getattr(kind, "__value__", None) or getattr(kind, "__supertype__", None):  # an alias or NewType
-        yield from _walk(_specific(meant, annotation), path, inner)
+        yield from _walk(specific(meant, annotation), path, inner)
     elif isinstance(annotation, UnionType) and sum(map(is_tag, path)) < TAGS_MAX and (tagged := _tagged(arguments)):
         for tag, each in tagged.items():
             yield from _walk(each, (*path, tag), inner)
@@ -88,15 +88,6 @@ def _parts(kind: Any) -> list[tuple[Steps, Any]]:
             return [((), GenericAlias(tuple, (*hints.values(),)))]
     is_root = getattr(kind, "__pydantic_root_model__", False)
     return [(() if is_root else (each.stored_name,), each.annotation) for each in annotated_fields(kind)]
-
-
-def _specific(hint: Any, generic: Any) -> Any:
-    """An annotation in a generic class or alias, with the arguments of that in place of its parameters."""
-    given = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
-    if given and get_origin(hint) and (parameters := getattr(hint, "__parameters__", ())):
-        with suppress(TypeError):
-            return hint[tuple(given.get(each, each) for each in parameters)]
-    return next((argument for each, argument in given.items() if each is hint), hint)
 
 
 def _tagged(members: tuple[Any, ...]) -> dict[str, Any]:

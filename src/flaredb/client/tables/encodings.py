@@ -55,12 +55,21 @@ def _walk(
             config = getattr(kind, "model_config", None) or getattr(kind, "__pydantic_config__", {})
             of_bytes = "" if config.get("json_encoders") else config.get("ser_json_bytes", "utf8")
         for name, inner, own_marks in fields:
-            yield from _walk(inner, (*path, name), of_bytes, (*outer, kind), own_marks)
+            yield from _walk(specific(inner, annotation), (*path, name), of_bytes, (*outer, kind), own_marks)
     elif meant := getattr(kind, "__value__", None) or getattr(kind, "__supertype__", None):  # an alias or NewType
-        yield from _walk(meant, path, of_bytes, (*outer, kind))
+        yield from _walk(specific(meant, annotation), path, of_bytes, (*outer, kind))
     else:
         for inner in arguments:
             yield from _walk(inner, path, of_bytes, outer)
+
+
+def specific(hint: Any, generic: Any) -> Any:
+    """An annotation in a generic class or alias, with the arguments of that in place of its parameters."""
+    given = dict(zip(getattr(get_origin(generic), "__parameters__", ()), get_args(generic), strict=False))
+    if given and get_origin(hint) and (parameters := getattr(hint, "__parameters__", ())):
+        with suppress(TypeError):
+            return hint[tuple(given.get(each, each) for each in parameters)]
+    return next((argument for each, argument in given.items() if each is hint), hint)
 
 
 def _fields(kind: Any) -> Iterator[tuple[str, Any, list[Any]]]:
