@@ -235,3 +235,16 @@ def test_a_folder_that_is_created_while_it_is_listed(tmp_path, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(os, "scandir", scandir)
         assert [*DirectoryStorage(tmp_path).names("backups/")] == []
+
+
+def test_a_passing_error_is_not_taken_for_a_volume_that_is_gone(tmp_path, monkeypatch):
+    (tmp_path / "backups").mkdir()
+    errors, stat = [OSError(errno.ESTALE, "Stale file handle")], os.stat
+
+    def failing(path, **options):
+        if errors and str(path) == str(tmp_path / "backups"):
+            raise errors.pop()
+        return stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", failing)
+    assert DirectoryStorage(tmp_path).is_mounted()

@@ -246,3 +246,16 @@ def test_a_cut_deletes_all_earlier_tails_but_the_newest_twenty(tmp_path):
     assert image.rows() == ROWS[:3]
     new = image.path / f"cut-{image.log.name}-at-{image.synced_bytes}"
     assert set(image.path.glob("cut-*")) == {notes, *earlier[-20:], new}
+
+
+def test_logs_are_not_left_unchecked_if_the_manifest_cannot_be_examined(tmp_path, monkeypatch):
+    image, stat = Image(tmp_path), os.stat
+
+    def failing(path, **options):
+        if "MANIFEST-" in str(path):
+            raise OSError(errno.EIO, "Input/output error")
+        return stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", failing)
+    with pytest.raises(EngineError, match="Input/output error"):
+        image.rows()

@@ -419,3 +419,14 @@ def test_a_grown_directory_that_is_stopped_names_the_command(shop):
             db.get(b"k")
         command = [sys.executable, "-m", "flaredb", "kv", "get", "k", "--db", shop]
         assert f"flaredb node {shop}" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
+
+
+def test_a_marker_that_cannot_be_examined_is_not_taken_for_that_of_a_new_database(tmp_path, monkeypatch):
+    def failing(*_arguments, **_options):
+        raise OSError(errno.EIO, "Input/output error")
+
+    layout.write_marker(tmp_path)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "stat", failing)
+        marker = layout.read_marker(tmp_path)
+    assert marker.has_served

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import stat
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -132,7 +133,7 @@ class DirectoryStorage:
         self._do(name, "written", lambda path: self._put(path, data, 0, replaces=False))
 
     def is_mounted(self) -> bool:
-        return any(self._do(folder, "read", Path.is_dir) for folder in (OWNERS, "backups"))
+        return any(self._do(folder, "read", _is_directory) for folder in (OWNERS, "backups"))
 
     def _put(self, path: Path, data: bytes, reserve_share: float, replaces: bool = True) -> None:
         missing = [*takewhile(lambda directory: not directory.exists(), path.parents)]
@@ -179,6 +180,14 @@ def _advice(error: OSError) -> str:
     if error.errno != errno.EROFS:
         return ""
     return ". Under systemd, add the directory to the unit's ReadWritePaths=; in a container, mount a volume there"
+
+
+def _is_directory(path: Path) -> bool:
+    """Unlike Path.is_dir, it hides no error."""
+    try:
+        return stat.S_ISDIR(path.stat().st_mode)
+    except FileNotFoundError, NotADirectoryError:
+        return False
 
 
 def _files(directory: Path) -> Iterator[Path]:
