@@ -18,6 +18,7 @@ from tests.chaos.load import SPLIT_KEYS
 from tests.chaos.tickets import Tickets
 from tests.chaos.workload import Setting
 from tests.patience import HANG_S
+from tests.rivals import as_rival
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
@@ -109,7 +110,14 @@ def test_a_lock_that_fences_nobody(setting, monkeypatch):
 
 def test_a_job_that_is_finished_twice(setting, monkeypatch):
     done = Job.done
-    monkeypatch.setattr(Job, "done", lambda job, txn: job.retry() if job.tries == 1 else done(job, txn=txn))
+
+    def retry_first(job, txn):
+        if job.tries > 1:
+            return done(job, txn=txn)
+        with as_rival():
+            return job.retry()
+
+    monkeypatch.setattr(Job, "done", retry_first)
     with pytest.raises(AssertionError, match="not finished once"):
         run(recipes.Jobs(setting))
 

@@ -31,7 +31,7 @@ def test_every_commit_comes_whole_and_in_order_through_a_split_and_the_death_of_
 
         for number in range(8):
             if number == 4:
-                asyncio.get_event_loop().run_until_complete(split(cluster.address, encode_memcomparable(b"b"), b"n"))
+                asyncio.run(split(cluster.address, encode_memcomparable(b"b"), b"n"))
             txn = official.begin(pessimistic=number % 2 == 1)
             for key in KEYS:
                 txn.put(key, b"%d" % number)

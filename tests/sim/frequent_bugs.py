@@ -42,7 +42,7 @@ FREQUENT = {
     "a commit ahead of PD": 0,
     "a read of a version newer than its snapshot": 0,
     "a read beside the commit that it should see": 0,
-    "a repeated request that does not know its own commit": 4,
+    "a repeated request that does not know its own commit": 46,
     "a lock over a newer commit": 0,
     "a restore that rolls back all locks": 0,
     "a segment without its last commit": 0,

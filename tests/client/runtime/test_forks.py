@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.process, pytest.mark.skipif(not hasattr(os, "fork"), r
 PRELUDE = """
 import asyncio, os, sys, threading, traceback
 import flaredb
+from flaredb import Database  # an import in one thread can block a child that another forks
 from flaredb.errors import ForkError
 
 def in_child(work, fork=os.fork):
@@ -40,7 +41,7 @@ def uses(key=b"fork/k"):
     value = os.urandom(8)
     db.put(key, value)
     assert db.get(key) == value
-    flaredb.Database(db).run_transaction(lambda txn: txn.put(key + b"/txn", value))
+    Database(db).run_transaction(lambda txn: txn.put(key + b"/txn", value))
 
 def sockets():
     links = [os.path.realpath(f"/proc/self/fd/{name}").rpartition("/")[2] for name in os.listdir("/proc/self/fd")]
