@@ -151,7 +151,7 @@ def test_snapshots_watches_and_backups_reach_back_for_the_life_of_versions(progr
     programs.run("db.put(b'k', b'oldest')")
     programs.run("db.put(b'k', b'old')", DAY_S)
     first = """
-with db.watch(b'k') as watch: print(datetime.now().astimezone().isoformat(), watch.revision)
+with db.watch(start=b'k') as watch: print(datetime.now().astimezone().isoformat(), watch.revision)
 db.put(b'k', b'new')
 """
     moment, revision = programs.run(first, 5 * MINUTE_S).split()
