@@ -159,7 +159,7 @@ db.put(b'k', b'new')
         programs.run(after_s=2 * MINUTE_S)
     assert programs.rows("txn-history") == 1
     assert programs.run(f"print(db.snapshot(at=datetime.fromisoformat({moment!r})).get(b'k'))") == "b'old'"
-    assert programs.run(f"print(next(db.watch(b'k', after={revision!r})).value)") == "b'new'"
+    assert programs.run(f"print(next(db.watch(start=b'k', after={revision!r})).value)") == "b'new'"
     place = str(tmp_path / "backups")
     programs.run(COMMAND.format(["backup", "create", place]))
     programs.run_until(lambda: not programs.rows("txn-history"))
