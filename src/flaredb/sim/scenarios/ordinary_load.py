@@ -62,6 +62,8 @@ class OrdinaryLoad(Scenario):
         options = SimOptions(
             seed, regions=REGIONS, pd=pd, pd_members=rng.choice((1, 3)), zones=zones, check_every=10_000
         )
+        if options.pd_members > 1:  # PD asks its quorum for a region's lookup, and for a client's first timestamps
+            self._small_us_max += 2 * trip_us
         options.disk_bytes, options.weather = 100 << 30, Weather(trip_us // 2, trip_us // 2 + MS // 2)
         cluster = self._cluster = SimCluster(self._world, options)
         self._world.patched.patches.append((snapshots, "BREAK_CHANCE", 0))
