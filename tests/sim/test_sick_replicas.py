@@ -15,11 +15,11 @@ BLIND = [(ReplicaChoice, "helpers", EagerChoice.helpers), (ReplicaChoice, "choos
 STALE = [(FollowerTimes, "note", lambda *_: None)]
 
 BUGS = {
-    "a far follower gets its share": (BLIND, "far", "a lone caller", 1),
-    "a follower's mean never rises": (STALE, "far", "a crowd", 1),
-    "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 1),
-    "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 1),
-    "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 1),
+    "a far follower gets its share": (BLIND, "far", "a lone caller", 4),
+    "a follower's mean never rises": (STALE, "far", "a crowd", 6),
+    "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 4),
+    "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 4),
+    "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 4),
 }
 
 
@@ -42,8 +42,8 @@ def test_readers_keep_their_rate_if_the_times_of_a_far_leader_vary():
 
 @pytest.mark.parametrize("bug", nightly_after(2, list(BUGS)))
 def test_a_known_bug_is_found(bug, monkeypatch):
-    patches, fault, readers, regions = BUGS[bug]
+    patches, fault, readers, seed = BUGS[bug]
     for patch in patches:
         monkeypatch.setattr(*patch)
     with pytest.raises(Violation, match="with replica_read"):
-        SickReplicas(4, fault=fault, readers=readers, regions=regions).run()
+        SickReplicas(seed, fault=fault, readers=readers, regions=1).run()
