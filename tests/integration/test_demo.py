@@ -1,4 +1,4 @@
-"""``flaredb demo`` and its tour as a newcomer runs them: real processes, the official client, nothing left behind."""
+"""``flaredb demo`` and its tour as a newcomer runs them: real processes, and nothing left behind."""
 
 from __future__ import annotations
 
