@@ -20,7 +20,7 @@ from flaredb.local.waiting import wait_until
 from flaredb.model.outcomes import FAILURES
 from flaredb.rpc import direct_links, kv
 from flaredb.rpc.direct_links import DirectLink
-from flaredb.wire.load_notes import split_store_note
+from flaredb.wire.load_notes import Load, split_store_note
 from tests.client.runtime.test_reentrance import in_thread
 from tests.patience import HANG_S
 
@@ -64,12 +64,12 @@ def _spy_on_eager_links(monkeypatch):
     for limit in ("BUSY_MS", "AGE_MS_MAX"):
         monkeypatch.setattr(spare_timestamps, limit, 20_000)
     for module in (kv, direct_links):
-        monkeypatch.setattr(module, "split_store_note", lambda data: (0, *split_store_note(data)[1:]))
+        monkeypatch.setattr(module, "split_store_note", lambda data: (Load(), split_store_note(data)[1]))
     spy, ask, offer = Spy(), DirectLink.ask, Runner._offer
 
-    def counted_ask(link, method, *more):
-        outcome, has_response = ask(link, method, *more)
-        (spy.answered if has_response and type(outcome) not in FAILURES else spy.failed).append(method.name)
+    def counted_ask(link, call, *more):
+        outcome, has_response = ask(link, call, *more)
+        (spy.answered if has_response and type(outcome) not in FAILURES else spy.failed).append(call.method.name)
         return outcome, has_response
 
     def counted_offer(*arguments):

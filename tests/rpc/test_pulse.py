@@ -12,7 +12,7 @@ def checks_during(pulse, channel, response_times_ms):
     channel.begin.reset_mock()
     for took_ms in response_times_ms:
         for _ in range(took_ms // 50):
-            pulse.advance(50, only_watches=False)
+            pulse.advance(50, is_expected=False)
         pulse.heard()
         if pulse.is_checking:
             channel.begin.call_args.args[2](None)
@@ -44,6 +44,6 @@ async def test_a_long_wait_is_not_cut_short_when_the_overload_is_forgotten(monke
     clock.monotonic.return_value, channel.traffic.return_value = 100, (0, 0)
     pulse.connected(channel, "unix:nowhere", NO_TLS)
     checks_during(pulse, channel, [900, 1_500])
-    pulse.advance(1_200, only_watches=False)
+    pulse.advance(1_200, is_expected=False)
     clock.monotonic.return_value += SLOWDOWN_S
     assert checks_during(pulse, channel, [500]) == 0

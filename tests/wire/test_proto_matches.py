@@ -77,7 +77,7 @@ OWN = {
     "kvrpcpb.PessimisticLockResponse 1001 expires_ms repeated:uint64",
     "kvrpcpb.PessimisticLockRequest 1110 waited_ms uint32",
     "kvrpcpb.PessimisticLockRequest 1111 left_ms uint32",
-    "kvrpcpb.PessimisticLockRequest 1112 kind_tag uint32",
+    "tikvpb.BatchCommandsRequest.Request 2047 new_work fixed64",
     "kvrpcpb.ScanLockRequest 1110 writable_only bool",
     "kvrpcpb.ScanRequest 1001 tally uint32",
     "kvrpcpb.ScanRequest 1002 left_out repeated:bytes",

@@ -70,9 +70,9 @@ class Pulse:
                 self._bypass = None
             self._on_revived()
 
-    def advance(self, elapsed_ms: int, *, only_watches: bool) -> None:
-        """Note that calls have waited for ``elapsed_ms``. Watches wait by design, so they cause half as many checks."""
-        self.quiet_ms += elapsed_ms // 2 if only_watches and self._check is None else elapsed_ms
+    def advance(self, elapsed_ms: int, *, is_expected: bool) -> None:
+        """Note that calls have waited for ``elapsed_ms``. A wait that ``is_expected`` causes half as many checks."""
+        self.quiet_ms += elapsed_ms // 2 if is_expected and self._check is None else elapsed_ms
         if self._has_moved():
             self.heard()
         if self.slowdown_ms and self.quiet_ms <= self._usual_ms and time.monotonic() >= self._slow_until_s:

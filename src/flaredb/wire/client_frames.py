@@ -16,9 +16,6 @@ _IDS_TAG = member_tag(tikvpb_pb2.BatchCommandsRequest.DESCRIPTOR.fields_by_name[
 SHORT_IDS = 128
 """Ids below it take one byte."""
 
-_SHORT_BYTES_MAX = 120
-"""Of a request whose length, and that of its entry, take one byte each."""
-
 _BYTES = [bytes((number,)) for number in range(128)]
 _ENTRY_HEADS = [_ENTRY_TAG + size for size in _BYTES]
 _ONE_ID = [_IDS_TAG + b"\x01" + number for number in _BYTES]
@@ -43,8 +40,8 @@ _Response: Any = _build()
 
 
 def entry(head: bytes, request: bytes) -> bytes:
-    """Encode the entry of a frame for an encoded request; ``head`` is RawMethod.entry_head."""
-    if (size_bytes := len(request)) <= _SHORT_BYTES_MAX:
+    """Encode the entry of a frame for an encoded request; ``head`` is RawMethod.entry_head, after any mark."""
+    if len(head) + (size_bytes := len(request)) < 127:  # both lengths take one byte
         return b"".join((_ENTRY_HEADS[len(head) + 1 + size_bytes], head, _BYTES[size_bytes], request))
     size = varint(size_bytes)
     return b"".join((_ENTRY_TAG, varint(len(head) + len(size) + size_bytes), head, size, request))
@@ -59,7 +56,7 @@ def frame(entries: list[bytes], request_ids: Sequence[int]) -> bytes:
 def frame_of_one(head: bytes, request: bytes, request_id: int) -> bytes:
     """The same as ``frame`` of one ``entry``, in half the time. Pre: the id is below SHORT_IDS."""
     size_bytes = len(request)
-    if size_bytes > _SHORT_BYTES_MAX:
+    if len(head) + size_bytes >= 127:
         return entry(head, request) + _ONE_ID[request_id]
     return b"".join((_ENTRY_HEADS[len(head) + 1 + size_bytes], head, _BYTES[size_bytes], request, _ONE_ID[request_id]))
 

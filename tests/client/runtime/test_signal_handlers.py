@@ -40,7 +40,7 @@ DIRECT_WRITES = {
     "get_and_set": lambda db, key: db.get_and_set(key, b"1"),
     "compare_and_swap": lambda db, key: db.compare_and_swap(key, b"0", b"1"),
     "expire": lambda db, key: db.expire(key, 3_600),
-    "guess": lambda db, key: db._write_if(Guess({key: b"1"}, {key + b"!": None}), "guess", None, None),
+    "guess": lambda db, key: db._write_if(Guess({key: b"1"}, {key + b"!": None}), None, None),
     "view": lambda db, key: db.view(key[:1], codec="json").put(key[1:].decode(), 1),
 }
 """Each changes the value 0."""
@@ -378,10 +378,10 @@ def test_a_response_that_has_arrived_counts_after_a_long_handler(
                 db.put(key + b"/beat", b"1")
             return []
 
-    def interrupted_ask(link, method, request, due_ms, *more):
+    def interrupted_ask(link, request, *more):
         if not interrupted:
-            link._poll = LongHandler(link, due_ms)
-        return ask(link, method, request, due_ms, *more)
+            link._poll = LongHandler(link, request.due_ms)
+        return ask(link, request, *more)
 
     monkeypatch.setattr(conditional, "WAITING_LEFT_MS", 0)  # or a write with little time would ask PD first
     for timeout in (0.1 * 2**tries for tries in count()):

@@ -1,200 +1,146 @@
-"""Requests that begin new work wait in a store, take turns, and are each passed on or refused once."""
+"""Requests that begin new work wait in a store while its rounds are full, and are each passed on or refused once."""
 
 import asyncio
-import cProfile
-import pstats
 import struct
-from statistics import fmean
 from types import SimpleNamespace
 
 import pytest
 
-from flaredb.model.commands import TxnWrite
-from flaredb.model.load_control import FEW, KINDS_MAX
-from flaredb.server.kv.new_work import Load, NewWork
-from flaredb.server.kv.pace import ROUND_SECONDS, Pace
-from flaredb.server.kv.shares import Share, Waiter
-from flaredb.txn.commands import PessimisticLock, PessimisticRollback
-from flaredb.wire.load_notes import (
-    client_note,
-    first_note,
-    first_note_in,
-    split_client_note,
-    split_store_note,
-    store_note,
-)
+from flaredb.model.commands import TxnRead, TxnWrite
+from flaredb.server.kv.new_work import NewWork
+from flaredb.server.kv.pace import BURST, LONG_READS, STALL_MS, Pace
+from flaredb.txn.commands import KvGet, KvScan, PessimisticLock, PessimisticRollback
+from flaredb.wire.client_frames import entry
+from flaredb.wire.lazy_context import BatchCommandsRequest
+from flaredb.wire.load_notes import Load, client_note, mark, read_mark, split_client_note, split_store_note, store_note
+from tests.wire.formats import read_kept
+
+GET, SCAN = TxnRead(KvGet(b"k", 1)), TxnRead(KvScan(start_key=b"", end_key=b"", limit=1 << 20, version=1))
 
 
-class Stream:
-    def __init__(self):
-        self.refused, self.is_closed = [], False
+def field_of(*times):
+    return BatchCommandsRequest.FromString(entry(mark(*times) + b"\x0a", b"")).requests[0].new_work
 
-    def request(self, number, command=None):
-        return SimpleNamespace(token=(self, (number,)), command=command and TxnWrite(command, 0))
+
+class Rig:
+    """A queue with one stream."""
+
+    def __init__(self, has_lost_a_call=True):
+        self.passed, self.refused, self.counted = [], [], []
+        self.work = NewWork(lambda item: self._pass(item.requests), self.counted.append)
+        self.work._pace.throttle.note_losses(0, has_lost_a_call, 1)
+
+    def _pass(self, requests):
+        self.passed += [each.token[1][0] for each in requests]
+
+    def take(self, begun=(), new=(), command=GET, left_ms=600_000, is_single=True):
+        def request(number):
+            return SimpleNamespace(token=(self, (number,)), command=command, footprint=None)
+
+        marked = [(request(number), field_of(left_ms, 1, is_single)) for number in new]
+        self._pass(self.work.take(self, list(map(request, begun)), marked, True))
+
+    async def drain(self):
+        while self.work.waiting:
+            await asyncio.sleep(0)
 
     def answer(self, slot, result):
         assert "overloaded" in result.reason
         self.refused.append(slot[0])
 
-    def is_given_up(self, _slot):
-        return self.is_closed
-
     def flush(self):
         pass
 
-
-def behind(submit):
-    work = NewWork(submit)
-    work.load, work._is_probing, work._has_long_reads = Load(32), True, True
-    return work
+    def announce_load(self):
+        pass
 
 
-def admitted(arrive):
-    async def run():
-        arrive(work := behind(lambda item: passed.extend(each.token[1][0] for each in item.requests)))
-        while work._is_pacing:
-            await asyncio.sleep(0)
-
-    passed = []
-    asyncio.run(run())
-    return passed
+async def test_new_work_passes_at_once_until_a_call_is_lost_or_a_round_is_full():
+    rig = Rig(has_lost_a_call=False)
+    rig.take(new=range(BURST))
+    rig.take(begun=[900], new=[901])
+    assert rig.passed == [*range(BURST), 900]
+    await rig.drain()
+    assert (rig.passed[-1], rig.refused) == (901, [])
 
 
-def test_streams_take_turns_in_a_queue_that_is_too_long_and_work_that_has_begun_does_not_wait():
-    def arrive(work):
-        busy, quiet = Stream(), Stream()
-        begun = work.take(busy, list(map(busy.request, range(5))), dict.fromkeys(range(4), (60_000, 1)))
-        work._shares[1].work = 1e6
-        assert [each.token[1][0] for each in begun] == [4]
-        work.take(quiet, [quiet.request(9)], {9: (60_000, 1)})
-
-    assert admitted(arrive) == [0, 9, 1, 2, 3]
-
-
-@pytest.mark.parametrize("how", ["withdrawn", "rolled back", "closed"])
-def test_a_request_whose_caller_has_left_never_reaches_the_core(how):
-    def arrive(work):
-        work.take(stream, [stream.request(1, PessimisticLock([], b"a", 7, 0, 7))], {1: (60_000, 1)})
-        work.withdraw(stream, {1 if how == "withdrawn" else 5})
-        work.take(stream, [stream.request(2, PessimisticRollback(7 if how == "rolled back" else 8, 9, [b"a"]))], {})
-        stream.is_closed = how == "closed"
-
-    stream = Stream()
-    assert (admitted(arrive), stream.refused) == ([], [1])
+async def test_a_request_is_refused_if_its_caller_has_left_and_that_is_no_loss():
+    rig = Rig(has_lost_a_call=False)
+    rig.work._pace.delay_ms = 32
+    rig.take(new=range(BURST + 1))
+    rig.work.withdraw(rig, {5: 100, 6: 0})
+    await rig.drain()
+    assert (rig.refused, sum(rig.counted), len(rig.passed)) == ([5, 6], 2, BURST - 1)
+    assert rig.work._pace.throttle.is_at_rest
 
 
-def test_the_kind_that_has_used_the_store_least_goes_first():
-    def arrive(work):
-        stream = Stream()
-        work.take(stream, list(map(stream.request, range(10, 60))), dict.fromkeys(range(10, 60), (0, 1)))
-        work.take(stream, list(map(stream.request, range(4))), {at: (60_000, 1 + at // 2) for at in range(4)})
-
-    assert admitted(arrive) == [2, 3, 0, 1]
-
-
-def test_a_store_that_is_not_behind_holds_nothing_back_and_counts_nothing():
-    async def run():
-        work, stream = NewWork(None), Stream()
-        assert (len(work.take(stream, [stream.request(1)], {1: (500, 1)})), work._shares) == (1, {})
-
-    asyncio.run(run())
+async def test_a_request_passes_once_its_call_has_been_admitted_elsewhere():
+    rig = Rig()
+    rig.take(new=range(3), is_single=False)
+    rig.work.withdraw(rig, {1: None, 7: None})
+    assert (rig.refused, rig.passed) == ([], [1])
+    await rig.drain()
 
 
-def test_a_store_is_full_only_for_the_kinds_that_have_a_standing_queue():
-    async def run():
-        work, stream, now_s = NewWork(None), Stream(), asyncio.get_running_loop().time()
-        work._shares[1].add(Waiter(stream, 1, None, now_s - 1, now_s + 60))
-        work._shares[2].add(Waiter(stream, 2, None, now_s + 30, now_s + 60))
-        work._probe(now_s - 0.5)
-        return work.load
-
-    assert asyncio.run(run()).full_for == {1}
+async def test_the_waiters_of_a_closed_stream_are_dropped():
+    rig = Rig()
+    rig.take(new=range(3))
+    rig.work.close(rig, 3)
+    assert (rig.refused, rig.passed, rig.work.waiting) == ([0, 1, 2], [], {})
 
 
-def test_a_request_that_has_waited_in_its_client_goes_first_while_the_queue_fits():
-    share = Share()
-    for number in range(30):
-        share.add(Waiter("early", number, "patient", 0, 4.5))
-    share.add(Waiter("late", 30, "urgent", 0, 2))
-    assert share.take_next(1.5, drain_s=1.9) == "urgent"
+async def test_a_rollback_does_not_pass_the_lock_request_of_its_transaction():
+    rig = Rig()
+    for start_ts in 7, 8:
+        rig.take(new=[start_ts], command=TxnWrite(PessimisticLock([], b"k", start_ts, 0, start_ts), 0))
+    rig.take(begun=[9], command=TxnWrite(PessimisticRollback(7, 7, [b"k"]), 0))
+    await rig.drain()
+    assert (rig.refused, rig.passed) == ([7], [9, 8])
 
 
-def test_the_choice_of_the_next_request_does_not_visit_every_stream():
-    share = Share()
-    for number in range(1_000):
-        share.add(Waiter(number, number, number, 0, 5 + number))
-    with cProfile.Profile() as profile:
-        share.claim()
-        assert (share.take_next(0, 1), share.take_overdue(6)) == (0, [1])
-    assert pstats.Stats(profile).total_calls < 100
+async def test_long_reads_wait_for_those_under_way_until_their_deadline_and_other_calls_do_not():
+    rig = Rig()
+    rig.work.long_reads = lambda: [SimpleNamespace(command=SCAN)] * (LONG_READS + 1)
+    rig.take(new=[1], command=SCAN, left_ms=100)
+    rig.take(new=[2])
+    rig.take(new=[3], is_single=False)
+    await rig.drain()
+    assert (rig.refused, rig.passed) == ([1], [2, 3])
+    rig.take(new=[4], left_ms=100, is_single=False)  # those reads have the snapshot of the last transaction
+    await rig.drain()
+    assert rig.refused == [1, 4]
 
 
-@pytest.mark.parametrize(("reading", "served"), [([1] * 3, [0, 2, 3]), ([1] * 9, [2, 3]), ([1, 5, 6, 7], [3])])
-def test_few_long_reads_run_at_once_but_a_wide_one_shuts_nobody_out(reading, served):
-    async def run():
-        work, stream = behind(None), Stream()
-        now_s, work._pace._credit = asyncio.get_running_loop().time(), 1e9
-        work._long_reads = lambda: [SimpleNamespace(tag=tag) for tag in reading]
-        for number, tag in enumerate([1, 1, 2, 3]):
-            (request := stream.request(number)).tag = tag
-            work._shares[tag].add(Waiter(stream, number, request, now_s, now_s + 60))
-        work._shares[2].long_read_s = now_s
-        return sorted(each.token[1][0] for each in work._take_turns(now_s)[0])
-
-    assert asyncio.run(run()) == served
+@pytest.mark.parametrize(
+    ("lag_ms", "lost_at_ms", "counts"),
+    [(0, 10, False), (200, 10, True), (STALL_MS, 10, False), (200, STALL_MS, False)],
+    ids=["an idle store", "a busy one", "after a stall", "before the stall is noticed"],
+)
+def test_a_loss_counts_only_if_load_can_be_its_reason(lag_ms, lost_at_ms, counts):
+    (pace := Pace()).tick(lag_ms, False, 0)
+    pace.note_losses(0, 1, lost_at_ms)
+    assert pace.throttle.is_at_rest != counts
 
 
-def rounds(other_s, request_s, requests=1):
-    """The admitted calls and the length of each round, once they have settled. A call has a request in several."""
-    pace, running, seen = Pace(), [], [(0, 0.0)]
-    for _ in range(1_200):
-        pace.begin_round(seen[-1][1], True)
-        running, calls = [left - 1 for left in running if left > 1], 0
-        while pace.admits(requests):
-            calls += 1
-        running += [requests] * calls
-        for _ in running:
-            pace.count(1)
-        seen.append((calls, other_s + len(running) * request_s + 1e-5))
-    return seen[600:]
+@pytest.mark.parametrize(("other_work", "budget"), [(0, 15), (900, 450)])
+def test_work_that_cannot_wait_leaves_admitted_calls_half_of_a_round(other_work, budget):
+    (pace := Pace()).throttle.note_losses(0, 1, 1)
+    pace.count(100, is_own=True)
+    pace.count(other_work, is_own=False)
+    pace.end_round(0, 100, 50, 0)
+    assert pace.budget == pytest.approx(min(budget, BURST))
 
 
-@pytest.mark.parametrize("requests", [1, 6, 30])
-def test_the_pace_fills_a_round_without_waves(requests):
-    lengths = [length / ROUND_SECONDS for _, length in rounds(0, ROUND_SECONDS / 100, requests)]
-    assert 0.8 < min(lengths) <= max(lengths) < 1.2
-
-
-def test_the_lag_of_a_loop_that_was_not_pacing_does_not_raise_the_target():
-    pace = Pace()
-    for _ in range(50):
-        pace.begin_round(2 * ROUND_SECONDS, False)
-    assert pace._target_s == ROUND_SECONDS
-
-
-def test_rounds_that_are_long_for_another_reason_do_not_starve_new_work():
-    assert fmean(calls for calls, _ in rounds(0.1, 0.0001)) > 5 * FEW
-
-
-def test_the_bytes_of_notes():
-    assert store_note(32, frozenset({7, 256})).hex() == "0200200200070100"
-    assert client_note(3, {9: (500, 7)}).hex() == "02000000030001000000000000000901f40007"
-    assert split_store_note(store_note(8, frozenset({7})) + b"frame") == (8, {7}, b"frame")
-    assert split_client_note(client_note(3, {9: (0, 7)}) + b"frame") == (3, {9: (0, 7)}, b"frame")
+def test_marks_and_notes_are_read_as_they_were_written():
+    assert read_mark(field_of(1_000, 300, True)) == (1_000, 300, True)
+    assert read_mark(field_of(1 << 40, 0, False)) == ((1 << 31) - 1, 0, False)
+    assert split_store_note(store_note(Load(64, True)) + b"frame") == (Load(64, True), b"frame")
+    assert split_client_note(client_note(3, {7: 1 << 20, 8: 0}) + b"frame") == (3, {7: 0xFFFF, 8: 0}, b"frame")
     with pytest.raises(struct.error):
-        split_client_note(client_note(3, {9: (500, 7)})[:-1])
+        split_client_note(client_note(0, {7: 1})[:-1])
 
 
-def test_the_bytes_of_the_note_for_a_first_frame():
-    assert first_note({9: (500, 7)}) == ("flaredb-first-note", "02000000000001000000000000000901f40007")
-    assert first_note_in([("other", ""), first_note({9: (500, 7)})]) == {9: (500, 7)}
-    assert [first_note_in([("flaredb-first-note", text)]) for text in ("", "xy", "0200000000000100")] == [None] * 3
-
-
-def test_a_store_tells_a_bounded_number_of_kinds_apart():
-    def arrive(work):
-        stream = Stream()
-        work.take(stream, list(map(stream.request, range(600))), {at: (60_000, 1 + at) for at in range(600)})
-        assert len(work._shares) == KINDS_MAX + 1
-
-    assert sorted(admitted(arrive)) == list(range(600))
+def test_the_notes_of_0_11_are_understood():
+    kept = read_kept()
+    assert split_store_note(kept["notes about load", 1, "of a store"][0]) == (Load(300, True), b"frame")
+    assert split_client_note(kept["notes about load", 1, "of a client"][0]) == (3, {7: None, 8: 0, 9: None}, b"frame")

@@ -1,24 +1,33 @@
-"""What a region remembers of the waiters for a lock is bounded, whatever they state."""
+"""A lock goes to the oldest waiter that still has half of its time, or to the newest once callers cancel."""
 
 from types import SimpleNamespace
 
-from flaredb.store.txn.lock_queues import KINDS_MAX, LockQueues
+from flaredb.store.txn.lock_queues import REMEMBERED_MAX, LockQueues
 from flaredb.txn.commands import PessimisticLock
 
 KEY = b"hot"
 
 
-def test_a_row_remembers_a_limited_number_of_kinds():
+def join(queues, now_ms, left_ms=1_000):
+    queues.join(command := PessimisticLock([], KEY, now_ms, 0, now_ms, left_ms=left_ms), KEY, now_ms)
+    return SimpleNamespace(command=command)
+
+
+def test_a_waiter_gives_way_after_half_of_its_time():
     queues = LockQueues()
+    queue = [join(queues, now_ms) for now_ms in (100, 200, 300)]
+    assert [queue.index(queues.choose(KEY, queue, now_ms)) for now_ms in (599, 600, 700, 900)] == [0, 1, 2, 2]
 
-    def join(number):
-        queues.join(command := PessimisticLock([], KEY, number, 0, number, kind_tag=number), KEY, number)
-        return SimpleNamespace(command=command)
 
-    queues.choose(KEY, [join(1)], {}, 1)
-    for number in range(2, 8 * KINDS_MAX):
-        join(number)
-        (queues.note_grant if number % 2 else queues.note_rollback)(number, number + 100)
-    row = queues._rows[KEY]
-    assert 0 < len(row.served_ms) <= KINDS_MAX
-    assert 0 < len(row.cancellations) <= KINDS_MAX
+def test_the_newest_is_next_once_for_each_waiter_that_was_cancelled():
+    queues = LockQueues()
+    gone, *queue = [join(queues, now_ms, 60_000) for now_ms in (100, 200, 300)]
+    queues.note_rollback(gone.command.start_ts, 400)
+    assert [queue.index(queues.choose(KEY, queue, 400)) for _ in range(2)] == [1, 0]
+
+
+def test_a_region_remembers_a_limited_number_of_waiters():
+    queues = LockQueues()
+    for now_ms in range(1, REMEMBERED_MAX + 100):
+        join(queues, now_ms)
+    assert len(queues._waiters) == REMEMBERED_MAX

@@ -60,10 +60,6 @@ class Deadline:
         if self._limit is not None:
             self._limit.note_progress()
 
-    def spend(self, duration_ms: int) -> None:
-        """Count time that has passed before this deadline was made."""
-        self._due_ms -= duration_ms
-
     def extend(self, duration_ms: int) -> None:
         """Leave at least so much time from now."""
         self._due_ms = max(self._due_ms, self._now_ms() + duration_ms)

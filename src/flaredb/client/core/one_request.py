@@ -7,7 +7,8 @@ from typing import Any, Self
 
 from msgspec import Struct
 
-from flaredb.client.core.steps import AskStore, Plan, Step
+from flaredb.client.core.steps import AskStore, Plan, Step, admitted
+from flaredb.client.core.tickets import Ticket
 
 UNDECIDED: Any = object()
 
@@ -29,14 +30,14 @@ class OneRequest[T](Generator[Step, Any, T]):
     must be fit for any thread and for an exception at any point: the only shared state that it changes is hints.
     ``conclude`` turns its result into that of the call, or into UNDECIDED. The same rule holds for it.
     ``whole`` makes the plan of the call. It takes what is left of the first plan, or None if that has not begun.
-    In that case ``admit`` puts it behind its admission.
+    ``ticket``: that of the call, if it is new work.
 
     A write has ``settles``, which tells whether an outcome ends the call. The caller's thread passes only such a one
     on. After any other, and without one, the whole plan runs even if the caller gives up. Its ``conclude`` also
     takes a response that has committed the write, for the case that another thread has the plan.
     """
 
-    __slots__ = ("_begun", "_plan", "_resume", "admit", "conclude", "first", "on_outcome", "settles", "whole")
+    __slots__ = ("_begun", "_plan", "_resume", "conclude", "first", "on_outcome", "settles", "ticket", "whole")
 
     _begun: Plan[Any]
 
@@ -45,13 +46,13 @@ class OneRequest[T](Generator[Step, Any, T]):
         first: Callable[[], Plan[U]],
         conclude: Callable[[U], T],
         whole: Callable[[Plan[U] | None], Plan[T]],
-        admit: Callable[[Plan[Any]], Plan[Any]] = lambda plan: plan,
+        ticket: Ticket | None = None,
         settles: Callable[[Any], bool] | None = None,
     ) -> None:
         self.first: Callable[[], Plan[Any]] = first
         self.conclude: Callable[[Any], T] = conclude
         self.whole: Callable[[Plan[Any] | None], Plan[T]] = whole
-        self.admit, self.settles = admit, settles
+        self.ticket, self.settles = ticket, settles
         self.on_outcome: Callable[[AskStore, Any], None] | None = None
         """Is told of a request that the caller has sent, which the whole plan does not yield."""
         self._resume: Resume | None = None
@@ -59,7 +60,7 @@ class OneRequest[T](Generator[Step, Any, T]):
 
     def general(self) -> Plan[T]:
         """The whole plan, in place of ``begin``."""
-        return self.admit(self.whole(None))
+        return admitted(self.ticket, self.whole(None))
 
     def begin(self) -> Step | Ended:
         """Run the first plan up to its first step."""
@@ -88,7 +89,7 @@ class OneRequest[T](Generator[Step, Any, T]):
 
     def _make_plan(self) -> Plan[T]:
         resume, self._resume = self._resume, None  # it may refer to this
-        self._plan = self.general() if resume is None else self.whole(_Resumed(self._begun, resume))
+        self._plan = admitted(self.ticket, self.whole(None if resume is None else _Resumed(self._begun, resume)))
         return self._plan
 
 
@@ -122,7 +123,7 @@ def converted[U, T](plan: Plan[U], convert: Callable[[U], T]) -> Plan[T]:
         plan.first,
         lambda found: UNDECIDED if (result := conclude(found)) is UNDECIDED else convert(result),
         lambda begun: _converted(whole(begun), convert),
-        plan.admit,
+        plan.ticket,
         plan.settles,
     )
 

@@ -95,16 +95,10 @@ def _write[T](
 
 
 def _ask[T](path: DirectPath, request: OneRequest[T], step: AskTxnStore, is_wanted: Callable[[], object]) -> Any:
-    method, data = path.driver.transactional().encode(step)
-    outcome = path.links.ask(
-        step.route.store_id,
-        method,
-        data,
-        step.due_ms,
-        is_write=request.settles is not None,
-        is_extended=step.is_extended,
-        is_wanted=is_wanted,
-    )
+    call = path.driver.transactional().direct_call(step, request.ticket)
+    outcome = path.links.ask(step.route.store_id, call, is_write=request.settles is not None, is_wanted=is_wanted)
+    if request.ticket is not None and outcome is not UNSENT:
+        outcome = call.heard(outcome)
     if request.on_outcome is not None and outcome is not UNSENT:
         request.on_outcome(step, outcome)
     return outcome

@@ -38,9 +38,9 @@ class AsyncCallOrder:
         self._reads = 0
         self._reads_ended: asyncio.Event | None = None
 
-    async def read[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
-        """Run a plan that only reads."""
-        plan = self._operations.admitted(plan, timeout)
+    async def read[T](self, plan: Plan[T], _timeout: Timeout = None) -> T:
+        """Run a plan that only reads. It keeps its own deadline."""
+        plan = self._operations.admitted(plan)
         if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
         await self._lock.acquire()  # "async with" would run two more coroutines for every call
@@ -53,9 +53,9 @@ class AsyncCallOrder:
             if not self._reads and self._reads_ended is not None:
                 self._reads_ended.set()
 
-    async def change[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
+    async def change[T](self, plan: Plan[T], _timeout: Timeout = None) -> T:
         """Run a plan alone."""
-        plan = self._operations.admitted(plan, timeout)
+        plan = self._operations.admitted(plan)
         if self._owner is not None and self._owner is self._current_task():
             return await self._client._run(plan)
         await self._lock.acquire()
@@ -102,7 +102,7 @@ class SyncCallOrder:
 
     def change[T](self, plan: Plan[T], timeout: Timeout = None) -> T:
         """Run a plan alone. Errors: WrongLoopError inside another call of the transaction; ForkError."""
-        plan = self._operations.admitted(plan, timeout)
+        plan = self._operations.admitted(plan)
         timeout = self._acquire(timeout)
         was_running = self._is_running
         try:

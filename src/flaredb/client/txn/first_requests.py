@@ -1,185 +1,214 @@
-"""The first request of a call, which waits for an overloaded store: at its limiter, and in its queue (ADR 109)."""
+"""The first requests of calls, which an overloaded store or client lets wait (docs/internals/admission.md)."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any
 
-from flaredb.client.core.txn.admission.kinds import name_of
-from flaredb.client.core.txn.admission.limiter import Limiter
-from flaredb.client.core.txn.admission.line import Permit
+from flaredb.client.core.steps import AskStore
+from flaredb.client.core.tickets import Ticket
 from flaredb.client.core.txn.cluster.expiry import TOLERANCE_MS_MIN
 from flaredb.client.core.txn.commit.protocol import MAYBE_DONE, NO_CHOICE_TS
-from flaredb.client.runtime.plan_driver import PlanRun
+from flaredb.client.core.txn.shared.txn_core import TxnCore
+from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
 from flaredb.client.runtime.rescue import RoutedCall
-from flaredb.model.call_kinds import tag_of
-from flaredb.model.load_control import LATE_SHARE, MARGIN, SHORT_WAIT
-from flaredb.model.outcomes import BEHIND_MS, FAILURES, OVERLOADED, Cause, NotSent, Refusal
+from flaredb.client.txn.loop_limit import LoopLimit
+from flaredb.model.outcomes import OVERLOADED, Cause, NotSent, Refusal
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
 from flaredb.txn.times import physical_ms
-from flaredb.wire.load_notes import MS_MAX
+from flaredb.wire.load_notes import mark
 
-_REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OVERLOADED)
+MARGIN = 1.5
+"""The rest of a call may take so many times as long as that of the last ones."""
+
+ALIKE_MS = 50
+"""Requests whose deadlines differ by no more than this can wait together."""
+
+_READS = frozenset(("KvGet", "KvBatchGet", "KvScan"))
 _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
-"""Unlike the store's own refusal, this lets the plan retry, with a new timestamp."""
+"""Unlike a queue's refusal, this lets the plan retry, with a new timestamp."""
 
 
-def _running_ttl_ms(command: object) -> int:
-    """The shortest ttl of a write that may be committed at a timestamp from before its wait; 0: none."""
-    if type(command) is ConditionalWrite:
-        return min(command.clauses.ttls_ms.values(), default=0)
-    if type(command) is not Prewrite or command.max_commit_ts in (0, NO_CHOICE_TS):
-        return 0
-    sent_ms = physical_ms(command.min_commit_ts)
-    return min((each.expires_ms - sent_ms for each in command.mutations if each.expires_ms > sent_ms), default=0)
+def _fresh_until_ms(step: AskStore, asked_ms: int) -> int:
+    """A ttl may count from the timestamp in a request, which therefore waits for a tenth of that ttl at most."""
+    command: object = step.command
+    if type(command) is ConditionalWrite and command.clauses.ttls_ms:
+        ttl_ms = min(command.clauses.ttls_ms.values())
+    elif type(command) is Prewrite and command.max_commit_ts not in (0, NO_CHOICE_TS):
+        sent_ms = physical_ms(command.min_commit_ts)
+        ttl_ms = min((it.expires_ms - sent_ms for it in command.mutations if it.expires_ms > sent_ms), default=0)
+    else:
+        return step.due_ms
+    return min(asked_ms + max(ttl_ms // 10, TOLERANCE_MS_MIN), step.due_ms) if ttl_ms else step.due_ms
 
 
 class FirstRequest(RoutedCall):
-    """Stands in for a plan's request until a store accepts it, or the call has no time left."""
+    """What a call's first request tells a queue, and what its outcome means for the call. Fit for any thread."""
 
-    def __init__(
-        self,
-        permit: Permit,
-        limiter: Limiter,
-        run: PlanRun,
-        links: KvLinks,
-        paused: dict[FirstRequest, Callable[[], None]],
-        followers: Sequence[PlanRun],
-        on_end: Callable[[], object],
-        resend: Callable[[PlanRun], object],
-    ) -> None:
-        """``paused``: where it enters what ends it while it waits to be sent again. ``resend``: for a follower."""
-        self._permit, self._limiter, self._run, self._links, self._on_end = permit, limiter, run, links, on_end
-        self.step, self.method, self.request, self.due_ms = run.step, run.method, run.request, run.due_ms
-        self._paused, self.tag, self._store_id = paused, permit.tag, run.step.route.store_id
-        self.followers, self._resend = followers, resend
-        """The requests that its call makes beside it. They wait for it, or a refusal would waste their work."""
-        self._asked_ms = self._until_ms = limiter.now_ms()
-        """When its plan has asked for it, and until when the store may hold it."""
-        self._place = permit
-        """Its claim at the limiter."""
-        self._fresh_ms = self._fresh_until_ms(run)
+    __slots__ = ("_fresh_ms", "_is_single", "ticket")
 
-    def _fresh_until_ms(self, run: PlanRun) -> int:
-        """A ttl may count from the timestamp in a request, which is therefore not sent any later than this."""
-        ttl_ms = _running_ttl_ms(run.step.command)
-        return self._asked_ms + max(int(SHORT_WAIT * ttl_ms), TOLERANCE_MS_MIN) if ttl_ms else run.due_ms
+    def __init__(self, ticket: Ticket, step: AskStore, now_ms: int) -> None:
+        self.ticket, self.step, self.due_ms, self._fresh_ms = ticket, step, step.due_ms, _fresh_until_ms(step, now_ms)
+        command: object = step.command
+        self._is_single = ticket.is_single and type(command) is not Prewrite
+        """It is probably all that its call asks for."""
 
-    def _latest_ms(self, end_ms: int) -> int:
-        """When the store must let the request in at the latest, for its call to be over by ``end_ms``."""
-        left_ms, permit = end_ms - self._asked_ms, self._permit
-        assert permit.line is not None
-        rest_ms = permit.line.durations_for(permit, self._asked_ms).rest.ms
-        needed_ms = 2 * self._links.last_delay_ms(self._store_id) + rest_ms  # the request, and its response
-        reserve_ms = max(MARGIN * needed_ms, needed_ms + SHORT_WAIT * left_ms)
-        if permit.has_reruns and not rest_ms:
-            reserve_ms = LATE_SHARE * left_ms
-        return self._asked_ms + int(max(left_ms - reserve_ms, SHORT_WAIT * left_ms))
-
-    def ask(self) -> None:
-        """Wait for a place at the limiter."""
-        permit = self._permit
-        place = self._place = Permit(permit.kind, permit.arrived_ms)
-        place.call, place.tag, place.cancellations, place.due_ms = permit, permit.tag, permit.cancellations, self.due_ms
-        end_ms = place.arrived_ms + place.limit_ms(self._limiter.now_ms())
-        place.reserve_ms = max(end_ms - self._latest_ms(end_ms), 0)
-        place.waiters.append(self._send)
-        self._limiter.join(place)
-
-    def _send(self, is_admitted: bool) -> None:
-        now_ms, place = self._limiter.now_ms(), self._place
-        if not is_admitted:
-            self._refuse(_REFUSED)
-        elif self._fresh_ms <= now_ms < self.due_ms:
-            place.end_plan(True)
-            self._end(_OUTDATED, _OUTDATED)
-        else:
-            self._until_ms = min(self._latest_ms(place.arrived_ms + place.limit_ms(now_ms)), self._fresh_ms)
-            if 0 < place.cancellations.limits_ms(now_ms)[1] <= now_ms - place.arrived_ms:
-                # It has outlasted the cancelled calls, so it has another time limit, and is of another kind.
-                self.tag = self._permit.tag = tag_of(f"patient {name_of(place.kind)}", 0)
-            self.wait_ms = max(min(self._until_ms - now_ms, MS_MAX), 1)
-            self._links.send(self._store_id, self)
-
-    def is_given_up(self) -> bool:
+    def mark(self, now_ms: int) -> bytes:
         """See KvCall."""
-        return self._run.is_given_up()
+        return mark(*self.times_ms(now_ms), self._is_single)
 
-    def withdraws(self) -> bool:
+    def has_begun(self) -> bool:
         """See KvCall."""
-        if self.is_unwanted():
-            self.wait_ms = 0
-        return not self.wait_ms
+        return self.ticket.is_admitted
 
-    def is_unwanted(self) -> bool:
-        """True if the caller has left. Unlike its plan, a commit's permit knows that. A rollback makes it forget."""
-        return self._permit.notice_departure(self._limiter.now_ms()) or self._run.is_given_up()
+    def times_ms(self, now_ms: int) -> tuple[int, int]:
+        """How long it may take, and how much of that the rest of its call needs: half, until the client knows."""
+        left_ms, need = max(self._fresh_ms - now_ms, 1), self.ticket.need
+        if need is None:
+            return left_ms, 0
+        whole_ms = (self.ticket.until_ms or self.due_ms) - now_ms
+        needed_ms = whole_ms / 2 if need.ms is None else MARGIN * need.ms
+        return left_ms, max(int(min(needed_ms - (whole_ms - left_ms), 0.8 * left_ms, 1e9)), 1)
+
+    def heard(self, outcome: Any) -> Any:
+        """Note the outcome, and return the one for the plan. A request that may have had an effect begins its call."""
+        if (type(outcome) is not Refusal and type(outcome) is not NotSent) or outcome.cause in MAYBE_DONE:
+            self.ticket.is_admitted = True
+        elif _is_refusal(outcome):
+            if self._fresh_ms < self.due_ms:
+                return _OUTDATED
+            self.ticket.is_refused, self.ticket.is_deferred = True, self.due_ms < self.ticket.until_ms
+        return outcome
+
+
+def _is_refusal(outcome: Any) -> bool:
+    return type(outcome) is Refusal and outcome.message.startswith(OVERLOADED)
+
+
+class _Sent(FirstRequest):
+    """One that a driver sends, in place of its plan."""
+
+    __slots__ = ("run",)
+
+    def __init__(self, ticket: Ticket, run: PlanRun, now_ms: int) -> None:
+        super().__init__(ticket, run.step, now_ms)
+        self.run, self.method, self.request = run, run.method, run.request
 
     def answered(self, outcome: Any) -> None:
-        """See KvCall."""
-        now_ms, permit = self._limiter.now_ms(), self._permit
-        is_refused = type(outcome) is Refusal and outcome.message.startswith(OVERLOADED)
-        is_lost = now_ms >= self.due_ms and self._links.is_full_for(self._store_id, self.tag)
-        self._place.has_failed |= is_refused or is_lost
-        self._place.end_plan(True)
-        if not is_refused:
-            if self._links.last_delay_ms(self._store_id) >= BEHIND_MS and (permit.has_reruns or permit.is_single):
-                permit.accepted_ms = min(now_ms, self._until_ms)
-            self._end(outcome, NotSent("an earlier request has failed", Cause.STORE_SLOW))
-            return
-        # A limit that was only guessed ends no call: one that outlasts the cancelled ones asks again.
-        _, patient_ms = permit.cancellations.limits_ms(now_ms)
-        retry_ms = 0 if self._until_ms == self._fresh_ms else permit.arrived_ms + patient_ms
-        if self._has_ended():
-            self._refuse(outcome)
-        else:
-            pause_ms = min(retry_ms, self.due_ms) - now_ms
-            asyncio.get_running_loop().call_later(max(pause_ms, 0) / 1000, self._retry, outcome)
-            self._paused[self] = partial(self._refuse, outcome)
+        self.run.answered(self.heard(outcome))
 
-    def _has_ended(self) -> bool:
-        return self._limiter.now_ms() >= self._latest_ms(self.due_ms) or self.is_unwanted()
+    def is_given_up(self) -> bool:
+        return self.run.is_given_up()
 
-    def _retry(self, refusal: Refusal) -> None:
-        if self._paused.pop(self, None) is None:
-            return
-        if self._has_ended():
-            self._refuse(refusal)
-        else:
-            self.ask()
+    def has_left(self) -> bool:
+        return self.run.has_left()
 
-    def _refuse(self, refusal: Refusal) -> None:
-        permit = self._permit
-        permit.is_deferred = permit.has_reruns and self.due_ms < permit.due_ms and not permit.has_left
-        if not permit.is_deferred:
-            self._links.count_refusal(self._store_id)
-        self._end(refusal, refusal)
 
-    def _end(self, outcome: Any, unsent: Refusal | NotSent) -> None:
-        """``unsent``: what the followers are told if the outcome is a failure."""
-        self._on_end()
-        had_effect = type(outcome) not in (NotSent, Refusal) or outcome.cause in MAYBE_DONE
-        for run in (self._run, *self.followers) if had_effect else ():
-            note_sent(self._permit, run, self._links)
-        has_left = self._run.is_given_up()
-        self._run.answered(outcome)
-        for run in self.followers:
-            is_orphan = has_left and not run.is_given_up()  # only one of a transaction's calls was cancelled
-            if type(outcome) in FAILURES and not is_orphan:
-                run.answered(unsent)
-            elif self._fresh_until_ms(run) <= self._limiter.now_ms() < run.due_ms:
+class _Leader(_Sent):
+    """One that probably has to wait. The call's other requests follow it, so it holds no locks while it waits."""
+
+    __slots__ = ("_asked_ms", "_owner", "followers")
+
+    def __init__(self, owner: FirstRequests, ticket: Ticket, run: PlanRun) -> None:
+        self._owner, self._asked_ms = owner, owner.core.now_ms()
+        super().__init__(ticket, run, self._asked_ms)
+        self.followers: list[PlanRun] = []
+
+    def send(self) -> None:
+        self._is_single &= not self.followers
+        self._owner.links.send(self.step.route.store_id, self)
+
+    def has_left(self) -> bool:
+        return self.run.has_left() or self._owner.core.is_client_closing()
+
+    def answered(self, outcome: Any) -> None:
+        if self.run.has_left():
+            self.release(None, keeps_departed=True)
+        outcome = self.heard(outcome)
+        self.ticket.admitted_ms = self.ticket.is_admitted * self._owner.core.now_ms()
+        self.release(outcome if _is_refusal(outcome) else None)
+        self.run.answered(outcome)
+
+    def release(self, refusal: Refusal | None, keeps_departed: bool = False) -> None:
+        """Let the followers go on, or share a refusal."""
+        owner, now_ms, followers = self._owner, self._owner.core.now_ms(), self.followers
+        if owner.leaders.get(self.ticket) is self:
+            del owner.leaders[self.ticket]
+        self.followers = []
+        for run in followers:
+            if keeps_departed and run.has_left():
+                self.followers.append(run)
+            elif refusal is not None:
+                run.answered(refusal)
+            elif now_ms >= run.due_ms or owner.driver.closed:
+                run.answered(NotSent("it has waited for another request of its call", Cause.STORE_SLOW))
+            elif now_ms >= _fresh_until_ms(run.step, self._asked_ms):
                 run.answered(_OUTDATED)
-            elif type(outcome) in FAILURES:
-                self._resend(run)
             else:
-                self._links.send(run.step.route.store_id, run, run.step.is_limited)
+                owner.send(self.ticket, run)
 
 
-def note_sent(permit: Permit, run: PlanRun, links: KvLinks) -> None:
-    """Note that a request of a call has got past its store's queue."""
-    if (store_id := run.step.route.store_id) not in permit.stores:
-        permit.stores[store_id] = links.last_delay_ms(store_id)
-    permit.has_written |= run.method.name not in ("KvGet", "KvBatchGet", "KvScan")
+class FirstRequests:
+    """Sends the requests of one driver's calls until a store has admitted them. Use it on the driver's event loop."""
+
+    def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
+        self.driver, self.core, self.links = driver, core, links
+        self.limit = LoopLimit(driver, links)
+        self.leaders: dict[Ticket, _Leader] = {}
+        self._gathered: dict[Ticket, list[PlanRun]] = {}
+        """The requests that each call has made in this iteration of the loop, if they may have to wait."""
+
+    def send(self, ticket: Ticket, run: PlanRun) -> None:
+        """Send a request, or let it join those that its call makes at the same time."""
+        links, store_id = self.links, run.step.route.store_id
+        may_wait = links.holding and (store_id in links.holding or run.method.name not in _READS)
+        if ticket.is_admitted or run.step.is_limited:
+            links.send(store_id, run, run.step.is_limited)
+        elif self.limit.throttle.is_at_rest and not may_wait:
+            self._send_alone(ticket, run)
+        elif (leader := self.leaders.get(ticket)) is not None:
+            self._follow(leader, run)
+        else:
+            if not self._gathered:
+                asyncio.get_running_loop().call_soon(self._send_gathered)
+            self._gathered.setdefault(ticket, []).append(run)
+
+    def _send_alone(self, ticket: Ticket, run: PlanRun) -> None:
+        self.limit.admitted += 1
+        self.links.send(run.step.route.store_id, _Sent(ticket, run, self.core.now_ms()))
+
+    def _follow(self, leader: _Leader, run: PlanRun) -> None:
+        if abs(run.due_ms - leader.due_ms) <= ALIKE_MS:
+            leader.followers.append(run)
+        else:
+            self._send_alone(leader.ticket, run)
+
+    def _send_gathered(self) -> None:
+        gathered, self._gathered, holding = self._gathered, {}, self.links.holding
+        for ticket, runs in gathered.items():
+            first = max(runs, key=lambda run: run.step.route.store_id in holding)
+            if self.driver.closed:
+                for run in runs:
+                    run.answered(NotSent("the client was closed"))
+            elif first.step.route.store_id in holding or not self.limit.throttle.is_at_rest:
+                leader = self.leaders[ticket] = _Leader(self, ticket, first)
+                for run in (each for each in runs if each is not first):
+                    self._follow(leader, run)
+                self.limit.send(leader)
+            else:
+                for run in runs:
+                    self._send_alone(ticket, run)
+
+    def tick(self, lag_ms: int) -> None:
+        """See LoopLimit. No request follows one whose caller has left, because its store may never respond."""
+        for leader in [each for each in self.leaders.values() if each.run.has_left()]:
+            leader.release(None, keeps_departed=True)
+        self.limit.tick(lag_ms)
+
+    def waiting_prewrites(self) -> set[int]:
+        """The start_ts of the commits whose first request probably waits. They have no locks to keep alive."""
+        held = (call for link in self.links.all() if link.store_id in self.links.holding for call in link.sent())
+        firsts = (call for call in (*held, *self.limit.waiting()) if isinstance(call, FirstRequest))
+        commands: list[object] = [call.step.command for call in firsts if not call.ticket.is_admitted]
+        return {command.start_ts for command in commands if type(command) is Prewrite}

@@ -98,7 +98,7 @@ class Counters:
     """Regions led here whose replicas were compared, by result (server/store/replica_checks.py)."""
 
     overload_refusals: int = 0
-    """Calls that were not admitted, as their clients report."""
+    """Calls that this store or, as they report, its clients have not admitted."""
 
     timestamps_proxied: int = 0
     keys_prefetched: int = 0

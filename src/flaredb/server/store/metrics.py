@@ -137,7 +137,7 @@ def store_metrics(
         plain(
             "flaredb_overload_refusals_total",
             "counter",
-            "Calls refused because of an overload, as FlareDB's clients report them",
+            "Calls refused because of an overload, by this store or in its clients",
             counters.overload_refusals,
         ),
         counter(

@@ -99,7 +99,7 @@ class _Told:
 class Relay(RoutedCall):
     """Takes the outcome of a step in place of its plan, so that a workload can look at it, change it or delay it."""
 
-    permit = None
+    ticket = None
 
     def __init__(self, run: Any, take: Finish) -> None:
         self._run, self._take = run, take

@@ -65,7 +65,7 @@ class Worker(Process):
         self.boot()
         with self.loop.entered():
             url = f"flaredb://{','.join(self._service.cluster.pd.addresses)}"
-            self.db = db = aio.open(url, timeout=self._service.timeout_s)
+            self.db = db = aio.open(url, timeout=self._service.timeout_s, admission=self._service.has_admission)
         self._posts = db.table("posts", Post, key="id", indexes={"by_author": "author"})
         self._jobs, self._visits = Queue(db, b"jobs/"), Counter(db, b"visits/")
         self._limiter = RateLimiter(db, b"limits/", 1_000, 1)
@@ -174,7 +174,7 @@ class Service:
         self._world, self._rng = cluster.world, cluster.world.rng("service")
         self.calls: list[Call] = []
         self.workers = [Worker(self, f"app{number}", costs) for number in range(workers)]
-        self.is_stopped = False
+        self.is_stopped, self.has_admission = False, True
         self.speed = 1.0
         """A factor on the rate at which calls arrive."""
         self._world.patched.patches.append((WriteSet, "shared_key", _charged(WriteSet.shared_key)))

@@ -1,1 +1,0 @@
-"""Admission under overload: new work takes a permit, and waits at a concurrency limiter (ADR 109)."""

@@ -1,0 +1,147 @@
+"""The two rules that a store's queue and a client's queue share (docs/internals/admission.md).
+
+A Throttle says how many calls may begin, and a Line says who is next. All times are in milliseconds.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, insort
+from operator import attrgetter
+from typing import NamedTuple
+
+ROUND_MS_MIN, ROUND_MS_FLOOD, ROUND_MS_MAX = 30, 60, 300
+"""Targets for a round of an event loop. Shorter ones batch too little, and longer ones would cause elections."""
+
+GROWTH, SHRINKAGE = 0.1, 2
+"""The places that each admitted call adds to a round, and that each cancelled one takes."""
+
+MEMORY_MS = 1_000
+"""Costs are averages over this time."""
+
+GAIN_MIN = 1 / 8
+"""However long the rounds are, calls begin at this part of the rate at which they are served."""
+
+NEWEST_FOR_A_LOSS = 4
+"""For each call that was admitted in vain, so many of the newest waiters go first."""
+
+RESPONSE_MS = 50
+"""The time that a waiter keeps for its response, or a tenth of its time if that is less."""
+
+
+class Throttle:
+    """Admits calls at a rate that keeps the rounds at a target, which is generous until calls are lost."""
+
+    def __init__(self) -> None:
+        self.target_ms: float = ROUND_MS_MAX
+        """For how long a round of the event loop may run admitted calls."""
+        self.is_at_rest = True
+        """No loss counts any more."""
+        self.credit = math.inf
+        """How many calls may begin now."""
+        self._calls = self._busy_ms = 0.0
+        """Within MEMORY_MS: the calls that have begun, and the time that the loop has spent on admitted calls."""
+
+    def note_losses(self, cancelled: int, missed: int, places: float) -> None:
+        """Lower the target, at which a round has so many places. ``missed``: calls that have passed their deadline.
+
+        Callers also cancel for reasons of their own, so those count only beyond one in twenty.
+        """
+        self._scale(-math.inf if missed else -SHRINKAGE * cancelled / places)
+
+    def note_admitted(self, admitted: int, refused: int, places: float) -> None:
+        """Raise the target again. While more calls are refused than admitted, it stops at ROUND_MS_FLOOD."""
+        self._scale(GROWTH * (admitted - refused * (self.target_ms > ROUND_MS_FLOOD and not self.is_at_rest)) / places)
+
+    def _scale(self, exponent: float) -> None:
+        self.target_ms = min(max(self.target_ms * math.exp(min(exponent, 1)), ROUND_MS_MIN), ROUND_MS_MAX)
+        self.is_at_rest = self.target_ms == ROUND_MS_MAX
+
+    def earn(self, passed_ms: float, busy_ms: float, calls: int, fullness: float, places: float) -> None:
+        """Add credit for some time in which so many calls have begun. ``fullness``: the last round ÷ its target.
+
+        A call costs what the last ones have cost in all, because most of its work comes after its first request.
+        """
+        kept = math.exp(-passed_ms / MEMORY_MS)
+        self._calls, self._busy_ms = kept * self._calls + calls, kept * self._busy_ms + busy_ms
+        earned = passed_ms * max(2 - fullness, GAIN_MIN) * (self._calls + 1) / (self._busy_ms + 1)
+        self.credit = min(self.credit + earned, places)
+
+
+class Waiter[T](NamedTuple):
+    """A call's first request in a line."""
+
+    gives_way_ms: float
+    """After this moment, the rest of its call would probably not fit into its time."""
+    number: int
+    ends_ms: float
+    left_ms: int
+    age_rank: float
+    """Lowest for the newest. Less time counts as newer, because it may be what is left of a longer job."""
+    item: T
+
+
+_AGE_RANK = attrgetter("age_rank", "number")
+
+
+class Line[T]:
+    """Waiters go by their deadlines. That serves a load which fits, but it would serve a flood just too late.
+
+    So for each call that ends in vain, one of the newest goes first: in turn the one with the least time, and the one
+    with the most. A flood therefore shuts out neither callers who are more hurried, nor those who are more patient.
+    """
+
+    def __init__(self) -> None:
+        self._by_deadline: list[Waiter[T]] = []
+        self._by_age: list[Waiter[T]] = []
+        self._joined = self._newest_taken = self._owed_to_newest = self._refused = 0
+
+    def __len__(self) -> int:
+        return len(self._by_deadline)
+
+    def join(self, item: T, now_ms: float, left_ms: int, reserve_ms: int) -> Waiter[T]:
+        """Add a waiter that has ``left_ms``. The rest of its call needs ``reserve_ms`` of that."""
+        self._joined += 1
+        ends_ms = now_ms + left_ms - min(left_ms / 10, RESPONSE_MS)
+        waiter = Waiter(ends_ms - reserve_ms, self._joined, ends_ms, left_ms, left_ms - now_ms, item)
+        insort(self._by_deadline, waiter)
+        insort(self._by_age, waiter, key=_AGE_RANK)
+        return waiter
+
+    def take_next(self, served_ms: float) -> Waiter[T]:
+        """Remove the waiter that is to be served by that moment. Pre: there is one."""
+        if self._owed_to_newest:
+            self._owed_to_newest -= 1
+            self._newest_taken += 1
+            return self.remove(self._by_age[0] if self._newest_taken % 2 else self._by_deadline[-1])
+        return self.remove(self._by_deadline[min(self._given_way(served_ms), len(self) - 1)])
+
+    def overdue(self, now_ms: float, takes_ms: float) -> list[Waiter[T]]:
+        """The waiters whose deadline cannot be met if a response takes so long, or a quarter of their time."""
+        late = self._by_deadline[: self._given_way(now_ms + takes_ms)]
+        return [each for each in late if each.ends_ms < now_ms + min(takes_ms, each.left_ms / 4)]
+
+    def drop(self, waiter: Waiter[T], has_left: bool) -> None:
+        """Remove one that has waited in vain. If its caller ``has_left``, the stated deadlines are also too long."""
+        self._owed_to_newest += 2 if has_left else 1
+        self._refused += has_left or waiter.gives_way_ms < waiter.ends_ms
+        self.remove(waiter)
+
+    def count_refused(self) -> int:
+        """How many were dropped since the last call, without those that would have had time for their later calls."""
+        refused, self._refused = self._refused, 0
+        return refused
+
+    def note_losses(self, calls: int) -> None:
+        """Note that so many admitted calls have ended in vain, perhaps because they were admitted too late."""
+        self._owed_to_newest = min(self._owed_to_newest + NEWEST_FOR_A_LOSS * calls, len(self))
+
+    def _given_way(self, at_ms: float) -> int:
+        return bisect_left(self._by_deadline, (at_ms,))
+
+    def remove(self, waiter: Waiter[T]) -> Waiter[T]:
+        """Remove and return a waiter that is to be served."""
+        del self._by_deadline[bisect_left(self._by_deadline, waiter[:2])]
+        del self._by_age[bisect_left(self._by_age, _AGE_RANK(waiter), key=_AGE_RANK)]
+        self._owed_to_newest = min(self._owed_to_newest, len(self))
+        return waiter

@@ -1,0 +1,77 @@
+"""A throttle holds nothing back until calls are lost, and a line goes by deadlines until calls end in vain."""
+
+import random
+
+import pytest
+
+from flaredb.model.overload import ROUND_MS_FLOOD, ROUND_MS_MAX, ROUND_MS_MIN, Line, Throttle
+
+
+def taken(line, count, now_ms=0):
+    return [line.take_next(now_ms).item for _ in range(count)]
+
+
+@pytest.mark.parametrize(("cancelled", "target_ms"), [(4, ROUND_MS_MAX), (6, ROUND_MS_MIN)])
+def test_cancellations_count_only_beyond_one_in_twenty(cancelled, target_ms):
+    throttle = Throttle()
+    for _ in range(500):
+        throttle.note_losses(cancelled, 0, 100)
+        throttle.note_admitted(100, 0, 100)
+    assert throttle.target_ms == pytest.approx(target_ms, rel=0.15)
+
+
+@pytest.mark.parametrize(("refused", "target_ms"), [(0, ROUND_MS_MAX), (20, ROUND_MS_FLOOD)])
+def test_a_missed_deadline_lowers_the_target_and_it_recovers_unless_a_flood_lasts(refused, target_ms):
+    throttle = Throttle()
+    throttle.note_losses(0, 1, 100)
+    assert (throttle.target_ms, throttle.is_at_rest) == (ROUND_MS_MIN, False)
+    for _ in range(500):
+        throttle.note_admitted(10, refused, 100)
+    assert throttle.target_ms == pytest.approx(target_ms, rel=0.02)
+
+
+@pytest.mark.parametrize(("fullness", "calls"), [(0, 20), (1, 10), (9, 1.25)])
+def test_calls_begin_at_the_rate_of_their_whole_cost_times_a_gain(fullness, calls):
+    throttle = Throttle()
+    throttle.note_losses(0, 1, 100)
+    for _ in range(100):
+        throttle.credit = 0
+        throttle.earn(100, 100, 10, fullness, 100)
+    assert throttle.credit == pytest.approx(calls, rel=0.02)
+
+
+def test_waiters_go_by_deadline_and_those_that_lack_time_for_the_rest_of_their_call_go_last():
+    line = Line()
+    for name, left_ms, reserve_ms in ("patient", 5_000, 0), ("hurried", 1_000, 0), ("long", 1_000, 800):
+        line.join(name, 0, left_ms, reserve_ms)
+    assert line.overdue(500, 100) == []
+    assert taken(line, 3, 500) == ["hurried", "patient", "long"]
+
+
+def test_a_waiter_is_overdue_only_near_its_deadline_however_long_a_round_was():
+    line = Line()
+    waiter = line.join("get", 0, 1_000, 0)
+    assert [line.overdue(*times) for times in ((600, 5_000), (750, 5_000), (900, 10))] == [[], [waiter], []]
+
+
+def test_each_call_that_ends_in_vain_lets_a_hurried_or_a_patient_newcomer_pass():
+    line = Line()
+    flood = [line.join(now_ms, now_ms, 1_000, 0) for now_ms in range(0, 900, 100)]
+    line.join("hurried", 800, 500, 0)
+    line.join("patient", 100, 5_000, 0)
+    for waiter in flood[:3]:
+        line.drop(waiter, has_left=False)
+    assert taken(line, 5, 900) == ["hurried", "patient", 800, 300, 400]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_every_waiter_leaves_exactly_once(seed):
+    rng, line, waiting = random.Random(seed), Line(), {}
+    for now_ms in range(2_000):
+        waiting[now_ms] = line.join(now_ms, now_ms // 10, rng.choice((1, 50, 1_000)), 0)
+        if rng.random() < 0.4:
+            del waiting[line.take_next(now_ms // 10).item]
+        line.note_losses(rng.random() < 0.05)
+        for waiter in line.overdue(now_ms // 10, 20):
+            line.drop(waiting.pop(waiter.item), rng.random() < 0.5)
+    assert sorted(taken(line, len(line))) == sorted(waiting)
