@@ -39,6 +39,7 @@ REPLACED = (
     (r"\baio_(opening|paging)\b", r"sync_\1"),
     (r"\bawait whole\(([^()]*)\(\)\)", r"whole(\1)"),
     (r"\bawait whole\(([^()]*)\(([^()]*)\)\)", r"whole(\1, \2)"),
+    (r"\n +await asyncio\.sleep\(0\)", ""),
     (r"\bawait ", ""),
     (r"\bAsync(Typed\w+)", r"\1"),
     (r"\bCoroutine\[Any, Any, ([^]]+)\]", r"\1"),

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import re
 
 import pytest
 
 from flaredb import errors
+from flaredb.cli.files import importing
 from flaredb.cli.guard import guarded
-from flaredb.cli.kv import importing
-from flaredb.cli.kv.formats import Entry
 from flaredb.errors import UndeterminedError
 from flaredb.testing import AsyncMemoryClient
 from tests.cli.rig import run
@@ -142,47 +140,22 @@ def test_raw_data_moves_into_the_database(form, rig, db, tmp_path):
 
 
 def test_an_interrupted_move_goes_on(rig, db, tmp_path, monkeypatch):
-    async def fail_in_the_middle(by_expiry, txn):
+    async def fail_in_the_middle(writing, by_expiry):
         if b"050" in by_expiry[None]:
             raise UndeterminedError("no answer")
-        await put(by_expiry, txn)
+        return await put(writing, by_expiry)
 
-    file, put = str(tmp_path / "raw.jsonl"), importing._put_timed
+    file, put = str(tmp_path / "raw.jsonl"), importing.Writing._commit
     pairs = {b"%03d" % number: b"v" for number in range(200)}
     rig.raw.put_many(pairs)
     rig.done("export", file, "--data", "raw")
     monkeypatch.setattr(importing, "BATCH_PAIRS", 10)
     with monkeypatch.context() as failing:
-        failing.setattr(importing, "_put_timed", fail_in_the_middle)
+        failing.setattr(importing.Writing, "_commit", fail_in_the_middle)
         ran = rig.kv("import", file, "--data", "database")
     assert (ran.code, "--skip 50" in ran.err, db.get(b"050")) == (1, True, None)
     rig.done("import", file, "--data", "database", "--skip", "50")
     assert dict(db.scan()) == pairs
-
-
-@pytest.mark.parametrize(("pause_s", "code"), [(60, 0), (0, 1)])
-def test_a_batch_is_retried_if_reading_the_file_used_up_its_time(pause_s, code, rig, db, monkeypatch):
-    async def time_out_once(by_expiry, txn):
-        if b"1" in by_expiry[None] and not failed:
-            while len(read) < 10:
-                await asyncio.sleep(0)
-            failed.append(True)
-            raise errors.TimeoutError("the deadline passed")
-        await put(by_expiry, txn)
-
-    def slowly(*_arguments):
-        for number in range(10):
-            read.append(number)
-            yield Entry(number + 1, b"%d" % number, b"v")
-
-    read, failed, put = [], [], importing._put_timed
-    monkeypatch.setattr(importing, "monotonic", lambda: pause_s * (len(read) == 10))
-    monkeypatch.setattr(importing, "read_entries", slowly)
-    monkeypatch.setattr(importing, "_put_timed", time_out_once)
-    monkeypatch.setattr(importing, "BATCH_PAIRS", 1)
-    rig.stdin(b"")
-    assert rig.kv("import", "-", "--data", "database").code == code
-    assert (failed, db.get(b"1")) == ([True], None if code else b"v")
 
 
 @pytest.mark.parametrize(("variable", "keys"), [("", "1 database key"), ("raw", "2 raw keys")])

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flaredb.cli.kv.formats import ObjectWriter, PairWriter, read_entries, read_objects
-from flaredb.cli.kv.lines import LINE_BYTES_MAX, Lines
+from flaredb.cli.kv.formats import ObjectWriter, PairWriter
 from flaredb.cli.notation import in_file
 from flaredb.cli.output import tsv_line
+from tests.cli.reading import pairs_in
 
 PIECES = [*",;\t\n\r \"'=-@|\0\x1b\u202e\ufeffa1é", "key", "value", "Key", "sep=", "id", "b'", 'escaped:"', "'=1"]
 TEXTS = st.lists(st.sampled_from(PIECES), max_size=3).map("".join)
@@ -21,10 +21,6 @@ PAIRS = st.dictionaries(TEXTS.map(str.encode), TEXTS.map(str.encode), max_size=4
 HEADER = "key,value,flaredb_kind,flaredb_expires\n"
 FORMS = st.sampled_from(["csv", "jsonl"])
 SEEDED = settings(derandomize=True, max_examples=150, deadline=None)
-
-
-def lines_of(target):
-    return Lines(io.BytesIO(target.getvalue().encode()), None, 0, LINE_BYTES_MAX)
 
 
 def compact(fields):
@@ -39,7 +35,7 @@ def test_pairs_come_back(pairs, form, is_hex):
     writer = PairWriter(target, form, "txn", is_hex)
     for pair in pairs:
         writer.write(*pair)
-    assert [entry[1:3] for entry in read_entries(lines_of(target), form, False)] == pairs
+    assert pairs_in(target.getvalue().encode(), form) == pairs
 
 
 @pytest.mark.thorough
@@ -48,7 +44,7 @@ def test_pairs_come_back(pairs, form, is_hex):
 def test_pairs_come_back_as_version_0_1_wrote_them(pairs):
     target = io.StringIO(newline="")
     csv.writer(target, lineterminator="\n").writerows([("key", "value"), *(map(in_file, pair) for pair in pairs)])
-    assert [entry[1:3] for entry in read_entries(lines_of(target), "csv", False)] == pairs
+    assert pairs_in(target.getvalue().encode(), "csv") == pairs
 
 
 @pytest.mark.thorough
@@ -60,7 +56,7 @@ def test_objects_come_back(name, rows, form):
     writer = ObjectWriter(target, form)
     for pair in pairs:
         writer.write(*pair)
-    assert [entry[1:3] for entry in read_objects(lines_of(target), form, "id")] == pairs
+    assert pairs_in(target.getvalue().encode(), form, "id") == pairs
 
 
 def test_exports_of_version_0_1_with_rows_that_look_like_something_else(rig):
@@ -68,7 +64,7 @@ def test_exports_of_version_0_1_with_rows_that_look_like_something_else(rig):
     assert "sorted like an export" in rig.kv("import", "-", "--format", "csv").err
     assert dict(rig.db.scan()) == {b"": b"", b" ": b" ", b"'=1": b"=2", b"key": b"value", b"sep=": b""}
     rig.stdin(b"id,a,b,c\n1,'=2,b'=3',x\ry\n")
-    assert "kept as text" in rig.kv("import", "-", "--format", "csv", "--key-column", "id").err
+    assert rig.kv("import", "-", "--format", "csv", "--key-column", "id").code == 0
     assert json.loads(rig.db[b"1"]) == {"id": "1", "a": "'=2", "b": "b'=3'", "c": "x\ry"}
 
 

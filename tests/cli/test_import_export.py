@@ -14,10 +14,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flaredb.aio import Snapshot, Transaction
-from flaredb.cli.kv import importing
-from flaredb.cli.kv.formats import BadLine, read_entries
+from flaredb.cli.files import importing, writing
+from flaredb.cli.files.flaws import BadLine
 from flaredb.cli.kv.progress import LINE_EVERY_S, Progress, time_text
 from flaredb.errors import UndeterminedError
+from tests.cli.reading import pairs_in
 from tests.cli.rig import Rig
 
 ODD = {
@@ -58,8 +59,7 @@ def test_any_pairs_come_back(pairs: list[tuple[bytes, str]], is_csv: bool) -> No
     raw = [(key, value.encode("utf-8", "replace")) for key, value in pairs]
     for key, value in raw:
         writer.write(key, value)
-    lines = io.BytesIO(target.getvalue().encode())
-    assert [(entry.key, entry.value) for entry in read_entries(lines, form, is_plain=False)] == raw
+    assert pairs_in(target.getvalue().encode(), form) == raw
 
 
 def test_export_of_a_range_to_standard_output(rig: Rig) -> None:
@@ -95,7 +95,7 @@ def test_a_file_is_replaced_only_by_force_and_only_when_whole(
 
 def test_import_from_standard_input(rig: Rig) -> None:
     rig.stdin(b'{"key": "a", "value": "1"}\n\n{"key_hex": "00", "value": "hex:ff", "more": 1}\n')
-    assert rig.done("import", "-").startswith("imported 2 pairs in ")
+    assert rig.done("import", "-", "--ignore-column", "more").startswith("imported 2 pairs in ")
     assert dict(rig.db.scan()) == {b"\x00": b"\xff", b"a": b"1"}
     rig.stdin(b"\xef\xbb\xbfa,2\n")
     rig.done("import", "-", "--format", "csv")
@@ -134,7 +134,7 @@ def test_objects_that_do_not_fit(rig: Rig, tmp_path: Path) -> None:
     rig.stdin(b'{"id": 1}\n{"name": "x"}\n')
     ran = rig.kv("import", "-", "--key-column", "id")
     assert (ran.code, 'line 2: there is no "id", only name' in ran.err) == (1, True)
-    rig.db.put(b"2", b'{"other": 1}')
+    rig.db.put_many({b"1": b'{"id": 1}', b"2": b'{"other": 1}'})
     ran = rig.kv("export", str(tmp_path / "x.csv"), "--objects")
     assert (ran.code, "2 has other fields than the first object" in ran.err) == (1, True)
     rig.db.put(b"0", b"text")
@@ -167,53 +167,29 @@ BAD_LINES = [
 @pytest.mark.parametrize(("form", "data", "words"), BAD_LINES)
 def test_bad_lines_are_named(form: str, data: bytes, words: str) -> None:
     with pytest.raises(BadLine) as raised:
-        list(read_entries(iter(data.splitlines(keepends=True)), form, is_plain=False))
+        pairs_in(data, form)
     assert words in str(raised.value)
-    skipped = read_entries(iter(data.splitlines(keepends=True)), form, is_plain=False, skip=raised.value.line)
-    assert list(skipped) == [], "a bad line can be left out"
 
 
 def numbered(count: int) -> bytes:
     return b"".join(b"k%05d,%d\n" % (number, number) for number in range(1, count + 1))
 
 
-def test_an_import_stops_at_a_bad_line_and_goes_on_from_there(rig: Rig, tmp_path: Path) -> None:
-    file = tmp_path / "pairs.csv"
-    file.write_bytes(b"key,value\n" + numbered(1_500) + b"bad\n" + b"z,1\n")
-    ran = rig.kv("import", str(file))
-    assert (ran.code, ran.out) == (1, "")
-    first, second, third = ran.err.splitlines()
-    assert first == f"flaredb: {file}, line 1,502: 1 column, not 2 (key, value)"
-    assert second == (
-        "flaredb: every pair up to line 1,501 is written; correct the file and go on with --skip 1501, "
-        "or leave out line 1,502 with --skip 1502"
-    )
-    assert third.startswith("flaredb: imported 1,500 pairs in ")
-    assert len(list(rig.db)) == 1_500
-    assert rig.done("import", str(file), "--skip", "1502").startswith("imported 1 pair in ")
-    assert rig.db.get(b"z") == b"1"
-
-
 @pytest.mark.thorough
-@pytest.mark.parametrize("row", [b"k," + b"x" * 9_000_000, b"k" * 9_000 + b",1"], ids=["value", "key"])
-def test_a_row_that_is_too_large_is_named_and_can_be_left_out(row: bytes, rig: Rig, tmp_path: Path) -> None:
+@pytest.mark.parametrize("row", [b"k," + b"x" * 9_000_000, b"k" * 9_000 + b",1", b"bad"], ids=["value", "key", "short"])
+def test_a_bad_row_is_named_and_nothing_is_written(row: bytes, rig: Rig, tmp_path: Path) -> None:
     file = tmp_path / "pairs.csv"
-    file.write_bytes(numbered(700) + row + b"\nz,1\n")
-    assert f"{file}, line 701: " in rig.kv("import", str(file), "--dry-run").err
-    ran = rig.kv("import", str(file))
-    assert (ran.code, f"{file}, line 701: " in ran.err, len(list(rig.db))) == (1, True, 700)
-    (skip,) = re.findall(r"leave out line 701 with --skip (\d+)", ran.err)
-    assert rig.done("import", str(file), "--skip", skip).startswith("imported 1 pair in ")
+    file.write_bytes(numbered(2_500) + row + b"\nz,1\n")
+    dry, ran = (rig.kv("import", str(file), *options) for options in (["--dry-run"], []))
+    first, second = ran.err.splitlines()
+    assert (ran.code, ran.out, dry.err, list(rig.db)) == (1, "", ran.err, [])
+    assert (first.startswith(f"flaredb: {file}, line 2,501: "), second) == (True, "flaredb: nothing was written")
 
 
-def test_an_endless_line_can_be_left_out(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(importing, "LINE_BYTES_MAX", 10)
-    data = b"a,1\n" + b"x" * 35 + b"\nz,1\n"
-    rig.stdin(data)
-    assert "or leave out line 2 with --skip 2" in rig.kv("import", "-", "--format", "csv").err
-    rig.stdin(data)
-    rig.done("import", "-", "--format", "csv", "--skip", "2")
-    assert list(rig.db) == [b"a", b"z"]
+def test_an_endless_line_is_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flaredb.cli.files.text.LINE_BYTES_MAX", 10)
+    rig.stdin(b"a,1\n" + b"x" * 35 + b"\nz,1\n")
+    assert ("line 2: longer than 10" in rig.kv("import", "-", "--format", "csv").err, list(rig.db)) == (True, [])
 
 
 @pytest.mark.thorough
@@ -234,12 +210,12 @@ def test_an_import_tells_how_far_it_came_when_writes_fail(
         ran = rig.kv("import", str(file))
     assert ran.code == 1
     assert ran.err.startswith(f"flaredb: {file}: nobody said what became of it\n")
-    assert "every pair up to line 1,536 is written; go on with --skip 1536\n" in ran.err
-    rig.done("import", str(file), "--skip", "1536")
+    assert "every pair up to line 1,024 is written; go on with --skip 1024\n" in ran.err
+    rig.done("import", str(file), "--skip", "1024")
     assert len(list(rig.db)) == 5_000
 
 
-def test_of_a_key_that_is_there_twice_the_later_line_counts(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_with_last_wins_the_later_line_counts(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     """Batches are under way at the same time, and an earlier one may take longer."""
     import asyncio
 
@@ -255,7 +231,7 @@ def test_of_a_key_that_is_there_twice_the_later_line_counts(rig: Rig, monkeypatc
 
     monkeypatch.setattr(Transaction, "put_many", slower_and_slower)
     rig.stdin(b"a,1\nb,1\na,2\nc,1\nd,1\na,3\nb,2\n")
-    rig.done("import", "-", "--format", "csv")
+    rig.done("import", "-", "--format", "csv", "--last-wins")
     assert dict(rig.db.scan()) == {b"a": b"3", b"b": b"2", b"c": b"1", b"d": b"1"}
     assert len(batches) == 4
 
@@ -276,7 +252,7 @@ def test_few_batches_are_under_way(rig: Rig, monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(Transaction, "put_many", counted)
     rig.stdin(numbered(100))
     rig.done("import", "-", "--format", "csv")
-    assert most == importing.BATCHES_AT_ONCE
+    assert most == writing.BATCHES_AT_ONCE
 
 
 def test_progress_where_nobody_watches(capsys: pytest.CaptureFixture[str]) -> None:
@@ -307,12 +283,12 @@ def test_ctrl_c_tells_how_far_an_import_came(
     request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
     file = tmp_path / "pairs.csv"
     file.write_bytes(numbered(5_000))
-    write = importing.Writing._write
+    write = writing.Writing._write
     has_written = asyncio.Event()
 
-    async def interrupted(self: importing.Writing, entries: list[Any]) -> tuple[int, int]:
+    async def interrupted(self: writing.Writing, entries: list[Any]) -> tuple[int, int]:
         keys = {entry.key for entry in entries}
-        if b"k01000" in keys:
+        if b"k02000" in keys:
             await has_written.wait()
             signal.raise_signal(signal.SIGINT)
             await asyncio.sleep(10)  # it may be noticed a moment later
@@ -321,7 +297,7 @@ def test_ctrl_c_tells_how_far_an_import_came(
             has_written.set()
         return left_out
 
-    monkeypatch.setattr(importing.Writing, "_write", interrupted)
+    monkeypatch.setattr(writing.Writing, "_write", interrupted)
     ran = rig.kv("import", str(file))
     assert (ran.code, ran.out) == (130, "")
     found = re.search(r"every pair up to line ([\d,]+) is written; go on with --skip (\d+)\n", ran.err)

@@ -126,7 +126,7 @@ def test_a_transactional_export_is_of_one_moment(rig, monkeypatch):
 
 
 def test_any_file_can_become_transactional(rig):
-    rig.stdin(b'{"key": "d", "value": "1", "kind": "plain"}')
+    rig.stdin(b'{"key": "d", "value": "1", "flaredb_kind": "plain"}')
     rig.done("import", "-", "--data", "database")
     assert stored(rig) == (PLAIN, TXN | {b"d": b"1"})
     rig.done("delete", "--start", "b", "--in-batches", "--yes", "--data", "database")

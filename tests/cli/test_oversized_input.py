@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from flaredb.cli.kv import exact_json
+from flaredb.cli.files import exact_json
 from flaredb.cli.shell import lines, words
 from flaredb.model.limits import MIB
 from tests.cli.rig import run
@@ -37,6 +37,6 @@ def test_words_are_counted(monkeypatch):
 def test_wide_json_is_refused_before_it_is_parsed(item, monkeypatch):
     monkeypatch.setattr(exact_json, "STRUCTURE_BYTES_MAX", 100)
     assert len(exact_json.load('["' + '[\\",' * 100 + '",' + " " * 200 + "1]")) == 2
-    monkeypatch.setattr(exact_json, "_decode", None)
+    monkeypatch.setattr(exact_json, "_DECODER", None)
     with pytest.raises(ValueError, match="larger than the 100 bytes"):
         exact_json.load(f"[{', '.join([item] * 50)}]")

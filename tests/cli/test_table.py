@@ -17,7 +17,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 import flaredb
-from flaredb.cli.kv import importing
+from flaredb.cli.files import importing
 from flaredb.client.tables.stored import Layout
 from flaredb.testing import MemoryDatabase
 from tests.cli.rig import run
@@ -153,7 +153,7 @@ def test_cells_are_converted_by_the_type_of_their_field(rig, books, column, cell
         ("copies", "1", "1,5", "not a whole number"),
         ("copies", "1", "9.78E+12", "rounded"),
         ("price", "1", "1,234", "--decimal-mark"),
-        ("price", "1.5", "1,5", '"1.5" above was read with a decimal point'),
+        ("price", "1.5", "1,5", '"1.5" in this column has a decimal point'),
         ("price", "1", "$5", "not a number"),
         ("weight", "1", "1e999", "too large"),
         ("published", "", "01/02/2024", "may mean 2024-02-01 or 2024-01-02"),
@@ -161,6 +161,7 @@ def test_cells_are_converted_by_the_type_of_their_field(rig, books, column, cell
         ("published", "", "2024-02-30", "not a day"),
         ("published", "31/01/2024", "01/31/2024", "the day first"),
         ("published", "", "2024-01-02 10:00", "only a date"),
+        ("added", "", "2024-01-01 24:00:00", "no valid time"),
         ("added", "2024-01-01T00:00Z", "2024-01-02 10:00", "--zone"),
         ("state", "new", "old", "none of new, used"),
         ("tags", "", "a, b", "not a list"),
@@ -168,10 +169,12 @@ def test_cells_are_converted_by_the_type_of_their_field(rig, books, column, cell
         ("code", "", "12", "not a UUID"),
     ],
 )
-def test_a_bad_cell_is_named_and_the_rows_before_it_are_written(rig, books, column, before, cell, reason):
+def test_a_bad_cell_is_named_and_nothing_is_written(rig, books, column, before, cell, reason):
     ran = load(rig, f"isbn;title;{column}\n1;A;{before}\n2;B;{cell}\n3;C;\n")
-    assert (ran.code, [book.isbn for book in books.scan()]) == (1, ["1"])
-    assert all(text in ran.err for text in (f'line 3, column "{column}": "{cell}"', reason, "--skip 2")), ran.err
+    assert (ran.code, [book.isbn for book in books.scan()]) == (1, [])
+    assert all(text in ran.err for text in (f'line 3, column "{column}": "{cell}"', reason, "nothing was written")), (
+        ran.err
+    )
 
 
 @pytest.mark.parametrize(
@@ -193,27 +196,32 @@ def test_a_file_that_does_not_fit_writes_nothing(rig, books, text, reason):
     assert (ran.code, reason in ran.err, "nothing was written" in ran.err, books.count()) == (1, True, True, 0), ran
 
 
-def test_a_duplicate_is_named_by_its_line_and_the_import_can_go_on(rig, books, monkeypatch):
+def test_a_conflict_with_a_stored_row_is_named_by_its_line_and_the_import_can_go_on(rig, books, monkeypatch):
     monkeypatch.setattr(importing, "BATCH_PAIRS", 8)
-    text = "isbn,title\n" + "".join(f"{number},t{3 if number == 13 else number}\n" for number in range(40))
-    assert (load(rig, text, "--dry-run").code, books.count()) == (1, 0)
-    ran = load(rig, text + "bad line\n")
-    assert ("line 15: index 'title'" in ran.err, "line 15 with --skip 15" in ran.err, books.count()) == (True, True, 13)
+    books.put(Book("stored", "t13"))
+    text = "isbn,title,tags\n" + "".join(f"{number},t{number},\n" for number in range(40))
+    assert (load(rig, text, "--dry-run").code, books.count()) == (1, 1)
+    ran = load(rig, text)
+    assert ("line 15: index 'title'" in ran.err, "line 15 with --skip 15" in ran.err, books.count()) == (True, True, 14)
     assert load(rig, text, "--skip", "15").out.startswith("imported 26 rows")
-    assert (books.count(), bool(books.check())) == (39, True)
+    assert (books.count(), bool(books.check())) == (40, True)
 
 
 def test_fields_that_the_file_lacks_stay(rig, books):
     books.put(Book("1", "A", copies=5, tags=["x"]))
     assert "1 had a value already" in load(rig, "isbn,title\n1,Z\n2,B\n", "--if-absent").out
-    assert "2 had the key" in load(rig, "isbn,tags,shelf\n1,[1],7\n1,,7\n", "--ignore-column", "shelf").out
+    assert (
+        "2 had the key" in load(rig, "isbn,tags,shelf\n1,[1],7\n1,,7\n", "--ignore-column", "shelf", "--last-wins").out
+    )
     assert (list(books.scan()), bool(books.check())) == ([Book("1", "A", copies=5), Book("2", "B")], True)
 
 
 @pytest.mark.parametrize("batch", [1, 8])
 def test_lines_with_one_key_give_the_same_row_in_any_batches(rig, books, monkeypatch, batch):
     monkeypatch.setattr(importing, "BATCH_PAIRS", batch)
-    ran = load(rig, '{"isbn": "1", "title": "A", "copies": 1}\n{"isbn": "1", "copies": 2, "note": "n"}\n')
+    ran = load(
+        rig, '{"isbn": "1", "title": "A", "copies": 1}\n{"isbn": "1", "copies": 2, "note": "n"}\n', "--last-wins"
+    )
     assert (ran.code, list(books.scan())) == (0, [Book("1", "A", copies=2, note="n")]), ran
 
 

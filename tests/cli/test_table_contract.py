@@ -59,7 +59,7 @@ def test_times_of_day_and_durations_are_converted(rig, trips):
         ("leaves", "noon", 1, "no valid time"),
         ("leaves", "null", 1, "no valid time"),
         ("takes", "1:30", 1, "not a duration"),
-        ("takes", "90", 0, "as seconds"),
+        ("takes", "90", 1, "--allow seconds"),
         ("stops", "3", 1, "not a JSON object"),
         ("stops", '{"a": "b"}', 0, "not verified"),
         ("seats", "[null]", 0, "items of seats"),
@@ -161,9 +161,9 @@ def test_a_table_that_a_file_has_defined_knows_nothing_of_its_readers(rig, db):
     assert not load(rig, "id\n3\n", name="t").err
 
 
-def test_a_new_table_with_both_kinds_of_times_is_started_again_with_a_zone(rig):
+def test_a_new_table_with_both_kinds_of_times_needs_a_zone(rig):
     text = "id,at\n1,2024-01-01 10:00\n2,2024-01-01T10:00Z\n"
-    assert "again with --zone" in load(rig, text, "--key-column", "id", "--type", "at=datetime", name="t").err
+    assert "with --zone" in load(rig, text, "--key-column", "id", "--type", "at=datetime", name="t").err
 
 
 def test_commands_give_a_stored_row_the_first_default_and_a_new_one_the_latest(rig, db):

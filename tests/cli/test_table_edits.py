@@ -58,10 +58,10 @@ def computed(row):
 def import_as_advised(db, name, file, *options):
     """Returns the options that a refusal has named."""
     before, advised = list(db.scan()), []
-    if (ran := run("table", "import", name, file, *options)).code:
+    while (ran := run("table", "import", name, file, *options, *advised)).code and len(advised) < 100:
         assert ("nothing was written" in ran.err, list(db.scan())) == (True, before), ran.err
-        advised = shlex.split(re.search(r"add (--type [^;\n]*)", ran.err)[1])
-        done("import", name, file, *options, *advised)
+        advised += shlex.split(re.search(r"add (--type [^;\n]*)", ran.err)[1])
+    assert not ran.code, ran
     return advised
 
 
@@ -113,27 +113,24 @@ def test_for_a_table_without_such_values_the_options_are_named(rig, file, users,
         nulls = "\n".join(json.dumps(dict.fromkeys(row) | {"id": row["id"]}) for row in USERS)
         load(rig, nulls, "--format", "jsonl", name="it")
     ran = run("table", "import", "it", file, "--key-column", "id", "--dry-run")
-    assert ran.code == (target == "emptied")  # the file may be that of another program
+    assert ran.code == 1
     done("import", "it", file, "--key-column", "id", *shlex.split(re.search(r"add (--type [^;]*)", ran.err)[1]))
     assert rows_of("it") == USERS
 
 
-@pytest.mark.parametrize(("name", "cell"), [("name", "Eve"), ("name", "Bob"), ("zip", "10115"), ("age", "unknown")])
+@pytest.mark.parametrize(("name", "cell"), [("name", "Eve"), ("name", "Bob"), ("zip", "01067")])
 def test_plain_text_among_json_is_refused_before_any_row_is_written(file, users, monkeypatch, name, cell):
-    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 2)
+    monkeypatch.setattr("flaredb.client.tables.arrow.values.SLICE_ROWS", 2)
     users.loc[1, name] = cell
     pd.concat([users[:1], users[:1].assign(id=3), users[1:]]).to_parquet(file, index=False)
     ran = run("table", "import", "it", file)
-    assert (ran.code, f"plain text such as '{cell}'" in ran.err, rows_of("it")) == (1, True, USERS)
+    assert (ran.code, "mixes JSON and plain text" in ran.err, rows_of("it")) == (1, True, USERS)
 
 
 def test_plain_text_stays_text(file, users):
-    users.assign(zip=["10115", "20095"]).to_parquet(file)
-    assert "stored as plain text: zip" in run("table", "import", "it", file).err
-    pd.DataFrame({"id": [3, 4, 5], "name": ['"Heroes"', "true", "Low"], "zip": ["1", "2", "3"]}).to_parquet(file)
+    pd.DataFrame({"id": [3, 4], "name": ["Heroes", "Low"], "zip": ["01", "02"]}).to_parquet(file)
     done("import", "it", file)
-    assert [row["zip"] for row in rows_of("it")] == ["10115", "20095", "1", "2", "3"]
-    assert [row["name"] for row in rows_of("it")] == ["Ada", "Bob", '"Heroes"', "true", "Low"]
+    assert rows_of("it")[2:] == [{"id": 3, "name": "Heroes", "zip": "01"}, {"id": 4, "name": "Low", "zip": "02"}]
 
 
 def test_each_file_of_a_folder_counts(db, tmp_path, users):
@@ -150,29 +147,18 @@ def test_a_new_table_names_text_that_may_be_json(file, users):
     assert "--type age=json --type admin=json" in said
     pd.DataFrame({"id": [1], "etag": ['"9b2c"'], "path": ["a/b"]}).to_parquet(file)
     ran = run("table", "import", "files", file, "--key-column", "id")
-    assert ("--type etag=json" in ran.err, rows_of("files")[0]["etag"]) == (True, '"9b2c"')
+    assert (ran.code, "--type etag=json" in ran.err) == (1, True)
+    done("import", "files", file, "--key-column", "id", "--type", "etag=str")
+    assert rows_of("files")[0]["etag"] == '"9b2c"'
 
 
-def test_rows_beyond_the_sample_count(rig, file, monkeypatch):
-    monkeypatch.setattr("flaredb.cli.table.json_columns.SAMPLE_ROWS", 2)
-    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 2)
-    rows = [{"id": n, "code": "x", "phone": None} for n in range(3)] + [{"id": 3, "code": 7, "phone": "110"}]
-    load(rig, "\n".join(map(json.dumps, rows)), "--key-column", "id", "--format", "jsonl", name="it")
-    done("export", "it", file)
-    pd.read_parquet(file).to_parquet(file)
-    done("import", "it", file)
-    pd.DataFrame({"id": [4], "phone": ["112"]}).to_parquet(file)
-    done("import", "it", file)
-    assert rows_of("it") == [*rows, {"id": 4, "phone": "112"}]
-
-
-def test_a_csv_of_pandas_keeps_booleans(rig, tmp_path, users):
+def test_a_csv_of_pandas_needs_the_type_of_its_booleans(rig, tmp_path, users):
     load(rig, '{"id": 3, "name": "False", "age": null, "admin": null, "zip": "x"}', "--format", "jsonl", name="it")
     stored = rows_of("it")
     done("export", "it", path := tmp_path / "it.csv")
-    ran = load(rig, pd.read_csv(path).to_csv(index=False), name="it")
-    assert (rows_of("it"), "float beside integers" in ran.err, "as a boolean" in ran.err) == (stored, True, True)
-    assert "kept as text" in load(rig, "id,age\n1,True\n", name="it").err
+    text = pd.read_csv(path).to_csv(index=False)
+    assert "--type admin=bool or --type admin=str" in load(rig, text, name="it").err
+    assert (load(rig, text, "--type", "admin=bool", name="it").code, rows_of("it")) == (0, stored)
 
 
 def test_an_import_keeps_the_stored_zeros_and_offsets(rig, db, file):

@@ -41,27 +41,39 @@ def test_duckdb_reads_and_writes_pgcsv(books, tmp_path):
 
 @pytest.mark.parametrize(
     ("row", "cause"),
-    [("1,,00", "is null"), ('1,"a', "closing quote"), ('1,"a"b,00', "outside"), ("1", "3 columns"), ("1,a,xy", "hexa")],
+    [
+        ("1,,00", "is null"),
+        ('1,"a', "end of data"),
+        ('1,"a"b,00', "expected after"),
+        ("1", "not 3"),
+        ("1,a,xy", "hexa"),
+    ],
 )
-def test_a_bad_line_of_pgcsv_is_refused_and_can_be_skipped(rig, books, row, cause):
+def test_a_bad_line_of_pgcsv_is_refused(rig, books, row, cause):
     text = f"isbn,title,cover\n{row}\n2,b,00FF\n"
     assert cause in load(rig, text, "--format", "pgcsv").err
-    load(rig, text, "--format", "pgcsv", "--skip", "2")
+    assert not books.count()
+
+
+def test_pgcsv_has_bytes_without_a_prefix_and_keeps_a_quoted_null_mark(rig, books):
+    assert "in quotes is text" in load(rig, 'isbn,title,note\n1,a,"NA"\n', "--format", "pgcsv", "--null", "NA").err
+    load(rig, "isbn,title,cover,note\n2,b,00FF,NA\n", "--format", "pgcsv", "--null", "NA")
     assert list(books.scan()) == [Book("2", "b", cover=b"\x00\xff")]
 
 
 @pytest.mark.parametrize(
-    ("text", "warns"),
+    ("text", "is_refused"),
     [
         ('isbn,title,note\n1,a,""\n', True),
         ('"isbn","title","note"\n"1","a",""\n', False),
         ("isbn,title,cover\n1,a,00FF00FF\n", True),
+        ("isbn,title,cover\n1,a,00FF00FF\n2,b,AP8=\n", False),
         ("isbn,title,cover\n1,a,AAAAAAAA\n", False),
     ],
 )
-def test_a_csv_of_a_database_gets_a_note(rig, books, text, warns):
+def test_a_csv_of_a_database_is_refused(rig, books, text, is_refused):
     ran = load(rig, text)
-    assert (ran.code, "--format pgcsv" in ran.err) == (0, warns)
+    assert (ran.code, "--format pgcsv" in ran.err) == (is_refused, is_refused)
 
 
 @pytest.mark.parametrize("note", ["", None])

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 import pytest
 
 import flaredb
-from flaredb.cli.kv import importing, table_pairs
+from flaredb.cli.files import importing
+from flaredb.cli.kv import table_pairs
 from flaredb.cli.table.row_writes import RowWrites
 from flaredb.errors import UndeterminedError
 from tests.cli.test_table import db, load  # noqa: F401
@@ -45,7 +46,7 @@ def test_following_the_advice_gives_the_table_of_a_clean_run(rig, seats, monkeyp
         "id,guest,paid",
         *(f"{dice.randrange(7)},{dice.choice('abcdefghijk?')},{dice.choice(paid)}" for _ in range(14)),
     ]
-    options, skip, commit = ["--if-absent"] * (seed % 3 == 0), "0", RowWrites._commit
+    options, skip, commit = ["--last-wins", *["--if-absent"] * (seed % 3 == 0)], "0", RowWrites._commit
 
     async def unreliable(*arguments):
         fate = dice.random()
@@ -67,36 +68,60 @@ def test_following_the_advice_gives_the_table_of_a_clean_run(rig, seats, monkeyp
             assert (dry.code, dry.err.partition("\n")[0]) == (ran.code, reason)
         if not ran.code:
             break
-        skip = found[1] if (found := re.search(r"go on with --skip (\d+)", advice)) else "0"
+        skip = found[1] if (found := re.search(r"go on with --skip (\d+)", advice)) else skip
         options += ["--decimal-mark", "."] * ("--decimal-mark ." in ran.err)
         if "--null 'paid=?'" in reason:
             options += ["--null", "paid=?"]
-        elif "add --" not in reason and (bad := re.search(r"leave out .* with --skip (\d+)", advice)):
-            at = int(bad[1])
-            lines[at - 1], skip = dice.choice([("", bad[1]), (f"{dice.randrange(7)},new{at},3", skip)])
+        elif "add --" not in reason and (bad := re.search(r", line (\d+)", reason)):
+            lines[int(bad[1]) - 1] = dice.choice(["", f"{dice.randrange(7)},new{bad[1]},3"])
     assert (ran.code, load(rig, text, *options, name="clean").code) == (0, 0), ran
     assert (list(table.scan()), table.check().problems) == (list(clean.scan()), [])
 
 
-def test_a_line_is_written_although_a_later_one_with_its_key_is_refused(rig, seats):
-    table = seats()
-    assert "up to line 3 is written" in load(rig, "id,guest\n1,a\n2,b\n1,b\n", name="seats").err
-    assert list(table.scan()) == [Seat(1, "a"), Seat(2, "b")]
+FLAWS = {
+    "a cell": "30,x,1x",
+    "a wide row": "30,x,1,2",
+    "an open quote": '30,"x,1',
+    "a repeated key": "1,x,1",
+    "a repeated unique value": "30,g1,1",
+    "a long index entry": f"30,{'x' * 9_000},1",
+    "another decimal mark": '30,x,"1,5"',
+    "totals": "Total,,3",
+}
+
+
+@pytest.mark.parametrize("last", FLAWS.values(), ids=FLAWS)
+def test_a_flaw_at_the_end_of_a_file_changes_nothing(rig, db, seats, monkeypatch, last):  # noqa: F811
+    for name in (
+        "cli.files.importing.BATCH_PAIRS",
+        "cli.files.csv_source.BATCH_ROWS",
+        "client.tables.pipeline.KEYS_IN_MEMORY",
+    ):
+        monkeypatch.setattr(f"flaredb.{name}", 3)
+    seats("seats", Seat(0, "old"))
+    text, before = "id,guest,paid\n" + "".join(f"{n},g{n},0.5\n" for n in range(20)) + last + "\n", list(db.scan())
+    ran = load(rig, text, name="seats")
+    assert (ran.code, "line 22" in ran.err, "nothing was written" in ran.err, list(db.scan())) == (
+        1,
+        True,
+        True,
+        before,
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "options"), [("id,paid\n0,1\n1,2\n", []), ("id,guest\n1,a\n2,b\n1,b\n", ["--last-wins"])]
+)
+def test_rows_that_depend_on_other_ones_are_tried_before_the_first_write(rig, seats, text, options):
+    table = seats("seats", Seat(0, "old"))
+    assert "nothing was written" in load(rig, text, *options, name="seats").err
+    assert list(table.scan()) == [Seat(0, "old")]
 
 
 def test_rows_that_swap_unique_values_are_not_blamed_for_a_later_line(rig, seats):
-    table = seats("seats", Seat(1, "a"), Seat(2, "b"), Seat(3, "c"))
-    assert "line 5: index" in load(rig, "id,guest\n1,b\n2,c\n3,a\n4,a\n", name="seats").err
-    assert [seat.guest for seat in table.scan()] == ["b", "c", "a"]
-
-
-def test_the_advice_keeps_or_takes_back_an_assumed_decimal_point(rig, seats):
-    seats()
-    for cell, is_assumed in (("1.250", True), ("1.25", False)):
-        said = load(rig, f"id,guest,paid\n1,a,{cell}\nx,b,\n", name="seats").err
-        assert ("--skip 2 --decimal-mark ." in said, "only assumed" in said) == (True, is_assumed)
-    ran = load(rig, 'id,guest,paid\n1,a,1.250\n2,b,"1,5"\n', name="seats")
-    assert ("whole file again" in ran.err, "--skip" in ran.err) == (True, False)
+    table = seats("seats", Seat(1, "a"), Seat(2, "b"), Seat(3, "c"), Seat(9, "z"))
+    assert "line 5: index" in load(rig, "id,guest\n1,b\n2,c\n3,a\n4,z\n", name="seats").err
+    assert [seat.guest for seat in table.scan()] == ["b", "c", "a", "z"]
 
 
 @pytest.mark.parametrize("text", ["id,paid\n1,2\n", f"id,guest\n1,{'x' * 9000}\n"], ids=["lacking", "long"])

@@ -20,7 +20,7 @@ LATER = "2999-01-01T00:00:00Z"
         ('{"isbn": "1", "copies": 7}\n', (), "kept"),
         (f"isbn,copies,flaredb_expires\n1,7,{LATER}\n", ("--ignore-column", "flaredb_expires"), "kept"),
         (f"isbn,copies,flaredb_expires\n1,7,{LATER}\n", (), "later"),
-        (f'{{"isbn": "1", "flaredb_expires": "{LATER}"}}\n{{"isbn": "1", "copies": 7}}\n', (), "later"),
+        (f'{{"isbn": "1", "flaredb_expires": "{LATER}"}}\n{{"isbn": "1", "copies": 7}}\n', ("--last-wins",), "later"),
         ("isbn,copies,flaredb_expires\n1,7,\n", (), "never"),
         ('{"isbn": "1", "copies": 7, "flaredb_expires": null}\n', (), "never"),
         ("isbn,copies\n1,7\n", ("--no-expiry",), "never"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.cli.kv import importing
+from flaredb.cli.files import importing
 from flaredb.client.tables.stored import Layout
 from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack

@@ -114,10 +114,10 @@ def test_other_programs_read_an_export_and_write_what_imports(books, file):
     with duck() as sql:
         assert sql.read_parquet(file).select("note, price, tags").fetchall() == [("", 1.5, ["x"]), (None, None, [])]
         writers = sql.read_parquet(file).write_parquet, pl.read_parquet(file).write_parquet
-        for write in (*writers, pd.read_parquet(file).iloc[[1, 0, 0]].to_parquet):
+        for write in (*writers, pd.read_parquet(file).iloc[[1, 0]].to_parquet):
             books.delete_range(everything=True)
             write(f"{file}.pq")
-            done("import", "books", f"{file}.pq")
+            done("import", "books", f"{file}.pq", "--type", "more=json")
             assert (list(books.scan()), books.ttl("1") < 3601, bool(books.check())) == (stored, True, True)
 
 
@@ -131,17 +131,13 @@ def test_a_new_table_gets_the_types_of_the_file(db, file):
     assert [rows_of("it")[0][name] for name in "nabde"] == [1, "007", "1.50", {"x": [1]}, {"1": "y"}]
 
 
-def test_a_refusal_names_row_and_column_and_the_import_goes_on(books, file):
+def test_a_refusal_names_row_and_column(books, file):
     data = {"isbn": list("abcde"), "title": list("abcde"), "copies": [1, 2, 2.0**60, 4, 5]}
     pq.write_table(pa.table(data), file, row_group_size=2)
     ran = run("table", "import", "books", file)
-    assert (ran.code, 'row 3, column "copies"' in ran.err, "leave out row 3 with --skip 3" in ran.err) == (
-        1,
-        True,
-        True,
-    )
+    assert (ran.code, 'row 3, column "copies"' in ran.err, books.count()) == (1, True, 0)
     done("import", "books", file, "--skip", 3)
-    assert [book.copies for book in books.scan()] == [1, 2, 4, 5]
+    assert [book.copies for book in books.scan()] == [4, 5]
 
 
 def test_options_settle_what_a_row_cannot_hold(db, file):

@@ -32,26 +32,26 @@ def column(name="a"):
 def test_a_new_table_keeps_an_index_without_a_name(file, name):
     pd.DataFrame({"id": range(3)}, INDEXES[name]()).to_parquet(file)
     ran = run("table", "import", "it", file, "--key-column", "id")
-    assert (ran.code, "index of pandas" in ran.err, len(rows_of("it")[2])) == (0, True, 2)
+    assert (ran.code, "__index_level_" in ran.out, len(rows_of("it")[2])) == (0, True, 2)
     assert list(rows_of("it")[2].values())[1] in ("2024-03-03T00:00:00Z", "z", 2.5)
 
 
 @pytest.mark.parametrize("index", [lambda: [2020, 2021, 2024], lambda: range(2020, 2023), INDEXES["text"]])
-def test_an_index_that_is_left_out_is_named_unless_it_numbers_the_rows(file, index):
+def test_an_index_is_refused_unless_it_numbers_the_rows(file, index):
     frame = pd.DataFrame({"id": range(3)})
     for each in (frame, frame.iloc[[2, 0, 1]]):
         each.to_parquet(file)
-        assert "pandas" not in run("table", "import", "it", file, "--key-column", "id").err
+        assert INDEX not in done("import", "it", file, "--key-column", "id")
     frame.set_axis(index()).to_parquet(file)
-    option = run("table", "import", "it", file).err.partition("left out; --type ")[2].split()[0]
+    assert f'--ignore-column "{INDEX}", or store it with --type' in run("table", "import", "it", file).err
     assert column(INDEX) == [None] * 3
-    done("import", "it", file, "--type", option)
+    done("import", "it", file, "--type", f"{INDEX}={type(index()[0]).__name__}")
     assert column(INDEX) == list(index())
 
 
-def test_a_level_that_is_left_out_is_named_beside_one_that_is_kept(file):
+def test_a_new_table_keeps_each_level(file):
     pd.DataFrame({"id": range(2)}, pd.MultiIndex.from_arrays([["x", "y"], [2020, 2024]])).to_parquet(file)
-    assert "--type __index_level_1__=int" in run("table", "import", "it", file, "--key-column", "id").err
+    assert "__index_level_0__: str, __index_level_1__: int" in done("import", "it", file, "--key-column", "id")
 
 
 @pytest.mark.parametrize("empty", ["null", "int32", "float64", "string"])
@@ -111,9 +111,10 @@ def test_a_named_type_and_that_of_a_class_stay(db, file):
     assert column() == [None, "1.5"]
 
 
-def test_text_stays_text_without_a_class_unless_an_option_says_otherwise(rig, file):
+def test_text_that_may_be_json_needs_its_type(rig, file):
     load(rig, '{"id": 0, "a": 5}\n', "--key-column", "id", "--format", "jsonl", name="it")
-    assert imported(file, {"id": [1, 2], "a": ["10115", "01067"]}).code == 0
+    assert "--type a=str" in imported(file, {"id": [1, 2], "a": ["10115", "01067"]}).err
+    imported(file, {"id": [1, 2], "a": ["10115", "01067"]}, "--type", "a=str")
     assert "--type a=json" in imported(file, {"id": [3], "a": ['"x"']}).err
     imported(file, {"id": [3], "a": ['"x"']}, "--type", "a=str")
     imported(file, {"id": [4], "a": ['"x"']}, "--type", "a=json")
@@ -125,13 +126,16 @@ def test_an_export_of_a_table_without_a_class_comes_back_from_a_frame(rig, file)
     load(rig, text, "--key-column", "id", "--format", "jsonl", name="it")
     done("export", "it", file)
     pl.read_parquet(file).with_columns(b=pl.lit("7")).write_parquet(file)
-    done("import", "it", file)
+    assert "--type a=json --type b=json" in run("table", "import", "it", file).err
+    done("import", "it", file, "--type", "a=json", "--type", "b=json")
     assert (column(), column("b")) == (["x", [1]], [7, 7])
 
 
-def test_text_that_the_table_has_is_not_json_although_another_column_is(rig, file):
+def test_one_column_is_text_and_another_is_json(rig, file):
     load(rig, '{"id": 0, "a": "7", "b": 5}\n', "--key-column", "id", "--format", "jsonl", name="it")
-    assert imported(file, {"id": [0, 1], "a": ["7", "10115"], "b": ["5", "6"]}).code == 0
+    assert (
+        imported(file, {"id": [0, 1], "a": ["7", "10115"], "b": ["5", "6"]}, "--type=a=str", "--type=b=json").code == 0
+    )
     assert (column(), column("b")) == (["7", "10115"], [5, 6])
 
 
@@ -139,7 +143,7 @@ def test_text_that_the_table_has_is_not_json_although_another_column_is(rig, fil
 def test_text_becomes_no_number_in_a_field_of_nested_values(file, value, text):
     imported(file, {"id": [0], "a": [value]})
     ran = imported(file, {"id": [1, 2, 3], "a": [text, None, "10115"]})
-    assert (ran.code, 'row 3, column "a"' in ran.err, column()) == (1, True, [value, value, None])
+    assert (ran.code, 'row 3, column "a"' in ran.err, column()) == (1, True, [value])
 
 
 def test_a_folder_with_naive_and_aware_times_needs_a_zone(tmp_path):
@@ -179,11 +183,13 @@ def test_an_encrypted_file_is_not_called_damaged(file, has_plain_footer):
     assert (ran.code, "is encrypted" in ran.err, "damaged" in ran.err) == (1, True, False)
 
 
-def test_a_folder_whose_name_loses_leading_zeros_is_reported(tmp_path):
+def test_a_folder_whose_name_loses_leading_zeros_is_refused(tmp_path):
     for number, code in enumerate(("80331", "01067")):
         pq.write_to_dataset(pa.table({"id": [number], "code": [code]}), tmp_path / code, ["code"])
         ran = run("table", "import", "it", f"{tmp_path}/{code}", "--key-column", "id")
-        assert (ran.code, '"code=01067" loses its leading zeros' in ran.err) == (0, code == "01067")
+        assert (ran.code, '"code=01067" would lose its leading zeros' in ran.err) == (number, bool(number))
+    done("import", "it", tmp_path / "01067", "--allow", "zeros")
+    assert column("code") == [80331, 1067]
 
 
 def test_one_partition_keeps_its_column_and_other_folders_above_it_add_none(tmp_path):
@@ -202,7 +208,7 @@ def test_one_partition_keeps_its_column_and_other_folders_above_it_add_none(tmp_
     assert rows_of("other") == [{"id": 1, "a": "DE"}, {"id": 2, "a": None}]
     pq.write_to_dataset(pa.table({"id": [3], "a": pa.nulls(1, pa.string())}), folder, ["a"])
     ran = run("table", "import", "it", str(folder))
-    assert ("in the name of a folder" in ran.err, "nothing was written" in ran.err) == (True, True)
+    assert ("null is not allowed" in ran.err, "nothing was written" in ran.err) == (True, True)
     (folder / "_delta_log").mkdir()
     ran = run("table", "import", "it", str(folder / "a=DE"))
     assert (ran.code, "Delta Lake" in ran.err, "nothing was written" in ran.err) == (1, True, True)
@@ -219,7 +225,8 @@ def test_a_folder_is_imported_as_one_file(tmp_path):
         pq.write_table(pa.table(columns), path)
     ran = run("table", "import", "it", f"{tmp_path}/sales", "--key-column", "id")
     assert (ran.code, 'row 4, column "n"' in ran.err, "code=10115/0.parquet" in ran.err) == (1, True, True)
-    done("import", "it", tmp_path / "sales", "--skip", 4)
+    pq.write_table(pa.table({"id": [3], "a": ["7"], "n": [0.5], "later": [True]}), tmp_path / "sales" / list(files)[1])
+    done("import", "it", tmp_path / "sales", "--key-column", "id")
     assert [column(name) for name in ("a", "n", "later", "year", "code")] == [
         [None, None, "7", "c"],
         [1, 2, 0.5, 1],

@@ -58,7 +58,7 @@ def test_older_rows_keep_their_version_in_jsonl_and_stay_out_of_csv(db, tmp_path
     done("import", "items", tmp_path / "items.jsonl", "--view", "plain/")
     assert list(plain.scan()) == ITEMS
     ran = run("table", "import", "items", str(tmp_path / "items.jsonl"), "--view", "indexed/")
-    assert (ran.code, "drop_index()" in ran.err, list(indexed.scan())) == (1, True, ITEMS[:1])
+    assert (ran.code, "drop_index()" in ran.err, list(indexed.scan())) == (1, True, [])
 
 
 @pytest.mark.parametrize(
@@ -143,7 +143,14 @@ def test_an_older_row_is_corrected_and_keeps_its_other_fields(rig, db, indexes):
         assert 'JSON object with "flaredb_version": 1' in run("table", "put", "offers", "name=a", *words).err
     done("put", "offers", '{"name": "a", "price": 4, "flaredb_version": 1}')
     assert offers.get("a") == Offer("a", 25, "north")
-    load(rig, '{"name": "a", "shop": "south"}\n{"name": "a", "price": 5}\n', "--row-version", "1", name="offers")
+    load(
+        rig,
+        '{"name": "a", "shop": "south"}\n{"name": "a", "price": 5}\n',
+        "--row-version",
+        "1",
+        "--last-wins",
+        name="offers",
+    )
     assert (offers.get("a"), offers.check().problems) == (Offer("a", 20, "south"), [])
     assert "newer version 2" in run("table", "put", "offers", '{"name": "b", "price": 4, "flaredb_version": 1}').err
     assert offers.get("b") == Offer("b", 1)

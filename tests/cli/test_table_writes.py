@@ -25,7 +25,7 @@ def test_put_changes_only_the_given_fields(books):
     [
         ("isbn=2 title=A", 1, "is unique"),
         ("isbn=2", 1, "needs a value for title"),
-        ("title=B", 1, "has no key"),
+        ("title=B", 1, 'no column "isbn" for the key'),
         ("isbn=1 copies=1,5", 1, '"1,5" is not a number, because the decimal mark is "."'),
         ("isbn=1 copies=many", 1, 'field copies: "many" is not a number; nothing'),
         ("isbn=1 titel=B", 2, "did you mean 'title'?"),

@@ -27,7 +27,7 @@ NOON = datetime(2020, 1, 2, 12, tzinfo=UTC)
 @pytest.fixture(autouse=True)
 def small_parts(monkeypatch):
     monkeypatch.setattr("flaredb.client.tables.arrow.results.RECORDS_AT_ONCE", 2)
-    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 2)
+    monkeypatch.setattr("flaredb.client.tables.arrow.values.SLICE_ROWS", 2)
 
 
 @dataclass
@@ -156,7 +156,7 @@ def test_dicts_in_pandas_keep_their_own_keys(db):
         (date, lambda: pa.array([0, 0, 0, 2**30], pa.date32()), "no equal"),
         (timedelta, lambda: pa.array([(0, 1, 0)] * 3 + [(1, 0, 0)], pa.month_day_nano_interval()), "months"),
         (dict, lambda: pa.array([[]] * 3 + [[("a", 1), ("a", 2)]], pa.map_(pa.string(), pa.int8())), "duplicate"),
-        (Any, lambda: pa.array(["[draft]", None, None, "12"]), "mixes JSON and plain text"),
+        (Any, lambda: pa.array(["[draft]", None, None, "12"]), "may be JSON"),
         (time, lambda: pa.array([0, 0, 0, 86_400], pa.time32("s")), "24:00"),
     ],
 )

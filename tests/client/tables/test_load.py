@@ -14,7 +14,8 @@ import pydantic
 import pytest
 
 import flaredb
-from flaredb.errors import CodecError, UniqueError
+from flaredb.client.tables.sync_loading import Loading
+from flaredb.errors import CodecError, KeyTooLargeError, UniqueError
 
 
 @dataclass
@@ -27,19 +28,65 @@ def table_of(db, kind):
     return db.table("it", make_dataclass("It", [("id", int), ("a", kind)]), key="id")
 
 
-@pytest.mark.parametrize(("text", "ahead"), [("", 3), ("x" * 600, 1)])
-def test_a_batch_is_limited_in_rows_and_bytes(db, monkeypatch, text, ahead):
+@pytest.mark.parametrize(("text", "sizes"), [("", [4, 4, 1]), ("x" * 600, [2, 2, 2, 2, 1])], ids=["rows", "bytes"])
+def test_a_batch_is_limited_in_rows_and_bytes(db, monkeypatch, text, sizes):
     monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 4)
     monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_BYTES", 1000)
-    notes, unwritten = db.table("notes", Note, key="id"), []
-    assert notes.load((unwritten.append(n - notes.count()) or Note(n, text) for n in range(9)), ttl=3600) == 9
-    assert (max(unwritten), notes.count(), notes.ttl(8) <= 3600) == (ahead, 9, True)
+    notes, found, commit = db.table("notes", Note, key="id"), [], Loading._commit
+    monkeypatch.setattr(Loading, "_commit", lambda self, rows: found.append(len(rows)) or commit(self, rows))
+    assert notes.load((Note(n, text) for n in range(9)), ttl=3600) == 9
+    assert (found, notes.count(), notes.ttl(8) <= 3600) == (sizes, 9, True)
+
+
+def broken():
+    raise LookupError("the cursor has failed")
+
+
+@dataclass
+class Seat:
+    id: int
+    guest: str
+    paid: int = 0
+
+    def __post_init__(self):
+        if self.paid < 0:
+            raise ValueError("paid is negative")
+
+
+FLAWS = {
+    "a value": (lambda: {"id": 30, "guest": 7}, CodecError),
+    "a column": (lambda: {"id": 30, "guest": "x", "seat": 1}, CodecError),
+    "a repeated key": (lambda: Seat(1, "x"), CodecError),
+    "a repeated unique value": (lambda: Seat(30, "g1"), UniqueError),
+    "a long index entry": (lambda: Seat(30, "x" * 9_000), KeyTooLargeError),
+    "a new row without a required field": (lambda: {"id": 30}, CodecError),
+    "a part of a row that the class refuses": (lambda: {"id": 99, "paid": -1}, CodecError),
+    "the source itself": (broken, LookupError),
+}
+
+
+@pytest.mark.parametrize("in_memory", [2, 10_000])
+@pytest.mark.parametrize(("last", "error"), FLAWS.values(), ids=FLAWS)
+def test_a_flaw_at_the_end_of_a_source_changes_nothing(db, monkeypatch, last, error, in_memory):
+    for name in ("sync_loading.BATCH_ROWS", "sync_loading.CHECKED_ROWS"):
+        monkeypatch.setattr(f"flaredb.client.tables.{name}", 3)
+    for name in ("KEYS_IN_MEMORY", "BYTES_IN_MEMORY"):
+        monkeypatch.setattr(f"flaredb.client.tables.pipeline.{name}", in_memory)
+    seats = db.table("seats", Seat, key="id", indexes={"guest": flaredb.Unique("guest")})
+    seats.put_many([Seat(0, "old"), Seat(99, "last")])
+    before, rows = list(db.scan()), [Seat(n, f"g{n}") for n in range(20)]
+    with pytest.raises(error):
+        seats.load(row or last() for row in (*rows, None))
+    assert list(db.scan()) == before
+    assert (seats.load(rows), list(seats.scan(limit=20))) == (20, rows)
 
 
 def test_a_refused_row_is_named_and_the_load_can_be_repeated(db):
     notes = db.table("notes", Note, key="id", indexes={"text": flaredb.Unique("text")})
+    notes.put(Note(9, "z"))
     with pytest.raises(UniqueError, match=r"cannot load row 3 .* stopped after 3 rows"):
-        notes.load(map(Note, range(5), "abcae", strict=False))
+        notes.load(map(Note, range(5), "abcze", strict=False))
+    notes.delete(9)
     with pytest.raises(CodecError, match=r"cannot load row 1 .*\$\.id"):
         notes.load([Note(0, "a"), Note(1e18)])
     assert notes.load(map(Note, range(5), "abcde", strict=False)) == notes.check().entries["text"] == 5

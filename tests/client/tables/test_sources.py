@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from flaredb.client.tables import repeated_keys
+from flaredb.client.tables import pipeline
 from flaredb.errors import CodecError
 from tests.client.tables.test_load import Note, table_of
 from tests.frames import ds, duck, pa, pd, pl, pq
@@ -18,7 +18,7 @@ with_frames = pytest.mark.thorough
 @pytest.mark.parametrize("in_memory", [2, 100])
 def test_a_load_stops_before_a_row_replaces_an_earlier_one(db, monkeypatch, in_memory):
     monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 3)
-    monkeypatch.setattr(repeated_keys, "KEYS_IN_MEMORY", in_memory)
+    monkeypatch.setattr(pipeline, "KEYS_IN_MEMORY", in_memory)
     notes = db.table("notes", Note, key="id")
     for _ in range(2):  # stored rows do not count
         assert notes.load(map(Note, range(8))) == 8
@@ -30,13 +30,13 @@ def test_a_load_stops_before_a_row_replaces_an_earlier_one(db, monkeypatch, in_m
     assert [each.text for each in notes.scan(limit=6)] == list("hbidfg")
 
 
-def test_without_a_temporary_file_a_long_load_needs_last_wins(db, monkeypatch):
-    monkeypatch.setattr(repeated_keys, "KEYS_IN_MEMORY", 2)
-    monkeypatch.setattr(repeated_keys, "_temporary_set", lambda: open("/"))  # noqa: SIM115
+def test_without_a_temporary_file_a_long_load_writes_nothing(db, monkeypatch):
+    monkeypatch.setattr(pipeline, "KEYS_IN_MEMORY", 2)
+    monkeypatch.setattr(pipeline, "_temporary_keys", lambda _: open("/"))  # noqa: SIM115
     notes = db.table("notes", Note, key="id")
-    with pytest.raises(OSError, match=r"cannot look for repeated keys.*last_wins=True"):
+    with pytest.raises(OSError, match="needs room in TMPDIR"):
         notes.load(map(Note, range(5)))
-    assert notes.load(map(Note, range(5)), last_wins=True) == 5
+    assert notes.count() == 0
 
 
 @pytest.mark.parametrize("texts", [["10115", "01067"], ['"dark"', "[1]"], ["30", "40"], ["12", 12, "13"]])
@@ -47,7 +47,7 @@ def test_text_in_dicts_stays_text(db, texts):
 
 @with_frames
 def test_objects_in_pandas_are_not_json_although_a_slice_has_only_text(db, monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 2)
+    monkeypatch.setattr("flaredb.client.tables.arrow.values.SLICE_ROWS", 2)
     (table := table_of(db, Any)).load(pd.DataFrame({"id": range(3), "a": (values := ["1", "2", 3])}))
     assert [each.a for each in table.scan()] == values
 
@@ -107,7 +107,7 @@ def view_of(items, kind=None):
     ],
 )
 def test_views_of_lists_keep_their_values_at_any_depth(db, monkeypatch, kind, items, arrow_type, unit):
-    monkeypatch.setattr("flaredb.client.tables.arrow.sources.SLICE_ROWS", 3)
+    monkeypatch.setattr("flaredb.client.tables.arrow.values.SLICE_ROWS", 3)
     array, lists = pa.array(items, arrow_type(unit)), [items[2:], items[:2], None, items]
     view, each = view_of(array), list[kind] | None
     for field, column, values in (
@@ -244,7 +244,7 @@ def test_a_partition_that_its_field_cannot_hold_is_refused_before_a_write(db, tm
     monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 1)
     write(tmp_path / "a=1" / "0.parquet", id=[1, 2])
     write(tmp_path / f"a={name}" / "0.parquet", id=[3])
-    with pytest.raises(CodecError, match="in the name of a folder"):
+    with pytest.raises(CodecError, match=r"column 'a': (in the name of a folder|null is not allowed)"):
         (table := table_of(db, int)).load(tmp_path)
     write(tmp_path / f"a={name}" / "0.parquet", id=[3], a=[7])
     assert (table.count(), table.load(tmp_path), table.get(3).a) == (0, 3, 7)

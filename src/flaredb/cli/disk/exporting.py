@@ -12,9 +12,9 @@ from flaredb.cli.disk.contents import Contents
 from flaredb.cli.disk.directory import directory_argument, read_store
 from flaredb.cli.disk.rows import family_of, family_option, key_range
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE
+from flaredb.cli.files.names import PLAIN, TXN
 from flaredb.cli.grammar import PrintingCommand, Session, data_option, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
-from flaredb.cli.kv.csv_layout import PLAIN, TXN
 from flaredb.cli.kv.exporting import open_target
 from flaredb.cli.kv.formats import FORMATS, PairWriter, format_of
 from flaredb.cli.terminal import echo

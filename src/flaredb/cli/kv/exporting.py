@@ -16,8 +16,8 @@ import click
 
 from flaredb.cli.cells import Guard
 from flaredb.cli.completion import files as complete_files
+from flaredb.cli.files.names import PLAIN, TXN
 from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
-from flaredb.cli.kv.csv_layout import PLAIN, TXN
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
 from flaredb.cli.kv.mistakes import check_data_is_clear
 from flaredb.cli.kv.progress import Progress

@@ -10,10 +10,11 @@ from typing import Any, TextIO
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE, EXIT_NO
+from flaredb.cli.files.flaws import BadLine
+from flaredb.cli.files.text import LINE_BYTES_MAX
 from flaredb.cli.grammar import Session
 from flaredb.cli.guard import EXIT_INTERRUPTED, guarded
 from flaredb.cli.kv.command import COMMANDS as KV_COMMANDS
-from flaredb.cli.kv.lines import LINE_BYTES_MAX, BadLine
 from flaredb.cli.lazy import LazyCommands, Places
 from flaredb.cli.shell.caller import ShellCaller
 from flaredb.cli.shell.words import word_of, words_of

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.cli.kv.csv_layout import columns_named
+from flaredb.cli.files.names import columns_named
 from flaredb.cli.table.cells import JSON
 from flaredb.client.core.errors import CodecError, TableError
 from flaredb.client.tables.stored import Definition, Field, Layout, span

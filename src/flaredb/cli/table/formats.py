@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-
 import click
 
 from flaredb.cli.kv.formats import FORMATS
@@ -19,11 +17,6 @@ format_option = click.option(
     type=click.Choice((*FORMATS, PARQUET, PGCSV)),
     help="file format; pgcsv is the csv of PostgreSQL and DuckDB  [default: by the file's extension]",
 )
-
-
-def format_of_folder(name: str) -> str | None:
-    """The only format that can be a folder, if this is one."""
-    return PARQUET if name != "-" and os.path.isdir(name) else None
 
 
 def is_parquet(file: str, form: str | None) -> bool:

@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from msgspec import UNSET
 
-from flaredb.cli.kv.csv_layout import EXPIRES
+from flaredb.cli.files.names import EXPIRES
 from flaredb.cli.table.cells import AS_JSON, JSON
 from flaredb.cli.table.opening import VERSION
 from flaredb.client.tables.arrow.columns import ColumnEncoder, Origin

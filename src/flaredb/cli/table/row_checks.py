@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec import UNSET
 
+from flaredb.cli.files.flaws import BadLine
 from flaredb.cli.kv.calls import Call
-from flaredb.cli.kv.lines import BadLine
 from flaredb.cli.table.cells import JSON, other_zone
 from flaredb.cli.table.spelling import Spelling
 from flaredb.client.core.errors import CodecError

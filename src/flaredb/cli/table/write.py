@@ -9,10 +9,10 @@ from typing import Any
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
-from flaredb.cli.kv import exact_json
+from flaredb.cli.files import exact_json
+from flaredb.cli.files.flaws import BadLine, Notes
+from flaredb.cli.files.names import EXPIRES, columns_named, unescaped
 from flaredb.cli.kv.calls import Call
-from flaredb.cli.kv.csv_layout import EXPIRES, columns_named, unescaped
-from flaredb.cli.kv.lines import BadLine
 from flaredb.cli.table.cells import AS_JSON, Cells
 from flaredb.cli.table.file_rows import Choices, FileRows
 from flaredb.cli.table.opening import VERSION, opened, table_command
@@ -22,14 +22,15 @@ from flaredb.cli.table.spelling import Spelling
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import CodecError, TableError
 from flaredb.client.tables.aio_jobs import Jobs
+from flaredb.client.tables.pipeline import Batch
 from flaredb.client.tables.records import suggestion
 from flaredb.client.tables.stored import Layout, span
 from flaredb.client.tables.untyped import StoredRows, StoredTable, fields_of
 from flaredb.status.words import count
 from flaredb.tuples import pack
 
-_MISTAKES = ("missing", "zeros", "hex", "form")
-"""The doubts of Cells by which a value would change, or its row become unreadable."""
+_MISTAKES = ("missing", "form")
+"""The remarks of Cells by which a typed value would be lost, or its row become unreadable."""
 
 
 @table_command("put")
@@ -53,22 +54,22 @@ async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, vi
         cells = exact_json.load(words[0]) if is_object else _cells(table, words)
     except ValueError as error:
         raise click.UsageError(f"this is not valid JSON: {error}") from None
-    rows = FileRows(table.layout, table, Choices(version=table.stored.version), Cells(Spelling(".", has_options=False)))
-    writes, notes = RowWrites(call, if_absent, rows), dict[str, str]()
-    writes.note = rows.note = lambda topic, _line, sentence: notes.update({topic: sentence})
+    notes, choices = Notes(), Choices(version=table.stored.version)
+    rows = FileRows(table.layout, table, choices, Cells(Spelling(".", has_options=False)), notes)
+    rows.is_csv, writes = not is_object, RowWrites(call, if_absent, rows)
     writes.may_upgrade, writes.may_downgrade = VERSION in cells, False
     try:
-        entry = rows.entry(1, cells, not is_object)
-        for topic, sentence in notes.items():
+        entries = await writes.admit(rows.converted(Batch([1], {name: [cell] for name, cell in cells.items()})), None)
+        for topic, (_, sentence, column) in notes.first.items():
             if topic in _MISTAKES or (is_object and topic == "field"):
-                raise BadLine(1, f"a likely mistake: {sentence}. FIELD{AS_JSON}=VALUE stores exactly that JSON")
-        if await writes.write([entry]):
+                raise BadLine(1, f"a likely mistake: {sentence}. FIELD{AS_JSON}=VALUE stores exactly that JSON", column)
+        if await writes.write(entries):
             echo(f"flaredb: table {name!r} has a row with this key already; nothing was written", err=True)
             return EXIT_NO
     except BadLine as error:
         where = "" if error.column is None else f"field {error.column}: "
         raise TableError(f"{where}{error.reason}; nothing was written") from None
-    for sentence in filter(None, (*notes.values(), writes.warning())):
+    for sentence in filter(None, (*(sentence for _, sentence, _ in notes.first.values()), writes.warning())):
         echo(f"flaredb: {sentence}", err=True)
     raw = {"table": name, "written": True, "new": not writes.existing}
     call.session.show(raw, "changed 1 row" if writes.existing else "added 1 row")

@@ -8,13 +8,13 @@ from typing import Any, Generic, TypeVar
 
 from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
 from flaredb.client.core.limits import Timeout, check_exact_ttl
-from flaredb.client.tables.repeated_keys import RepeatedKeys
+from flaredb.client.tables.pipeline import Spool
 from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.source_records import SourceError, SourceRecords, SourceRow, items_of, place
-from flaredb.client.tables.stored import shown_key
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_trial import Purpose
 from flaredb.client.tables.sync_writes import TableWrites, Ttl
+from flaredb.client.views.joining import client_of
 from flaredb.model.limits import MIB
 
 R = TypeVar("R")
@@ -24,9 +24,11 @@ BATCH_ROWS = 1_000
 BATCH_BYTES = MIB
 """A batch ends with the record that takes it to this size."""
 
+CHECKED_ROWS = 500
+
 
 class Loading(Generic[R]):
-    """One call of Table.load. Rows take effect in their order, wherever the batches end."""
+    """One call of Table.load: see pipeline.py. Rows take effect in their order, wherever the batches end."""
 
     def __init__(
         self, table: TableWrites[R], ttl: Ttl | None, last_wins: bool, is_json: Mapping[str, bool], timeout: Timeout
@@ -34,16 +36,16 @@ class Loading(Generic[R]):
         check_exact_ttl(ttl)
         self._table, self._ttl, self._timeout = table, ttl, timeout
         self._records = SourceRecords(table._declared, is_json)
-        self._batch: list[SourceRow] = []
-        self._batch_bytes = 0
-        self._written = 0
-        self._last_wins, self._keys = last_wins, RepeatedKeys()
+        self._latest: list[SourceRow] = []
+        self._latest_bytes = self._written = 0
+        self._last_wins = last_wins
 
     def run(self, source: Any) -> int:
         """Write all rows of the source, and return their number."""
         items = items_of(source, self._table._declared.records.kind)
+        self._spool = Spool[SourceRow](BATCH_ROWS, BATCH_BYTES, client_of(self._table._source).options)
         with (
-            closing(self._keys),
+            closing(self._spool),
             noting_stop(lambda: f"the load stopped after {self._written:,} rows: repeat it from the source's start"),
         ):
             if hasattr(items, "__iter__"):
@@ -52,25 +54,25 @@ class Loading(Generic[R]):
             else:
                 for item in items:
                     self._add(item)
-            self._flush()
+            self._keep()
+            for rows in self._spool:
+                self._write(rows)
         return self._written
 
     def _add(self, item: Any) -> None:
         for row in self._records.of(item):
-            if not self._last_wins and self._keys.repeats(row.key):
-                raise CodecError(
-                    f"table {self._table._declared.layout.name!r} cannot load {place(row.number)}: an earlier row of "
-                    f"the source has its key {shown_key(row.key)}. To keep both, the key needs a further field; to let "
-                    "later rows replace earlier ones, pass last_wins=True"
-                )
-            self._batch.append(row)
-            self._batch_bytes += row.size_bytes()
-            if len(self._batch) >= BATCH_ROWS or self._batch_bytes >= BATCH_BYTES:
-                self._flush()
+            self._latest.append(row)
+            self._latest_bytes += row.size_bytes
+            if len(self._latest) >= CHECKED_ROWS or self._latest_bytes >= BATCH_BYTES:
+                self._keep()
 
-    def _flush(self) -> None:
-        self._write(self._batch)
-        self._batch, self._batch_bytes = [], 0
+    def _keep(self) -> None:
+        """Check the latest rows, and put them into the spool."""
+        rows, self._latest, self._latest_bytes = self._latest, [], 0
+        self._records.keep(rows, self._spool, self._last_wins)
+        if not self._last_wins and (lacking := [row for row in rows if isinstance(row.alone, SourceError)]):
+            keys = [self._table._declared.layout.rows + row.key for row in lacking]
+            self._records.try_merges(lacking, self._table._source.get_many(keys, timeout=self._timeout))
 
     def _write(self, rows: list[SourceRow]) -> None:
         """Halves a batch that is too large or is refused, which leads to the row that is the cause."""

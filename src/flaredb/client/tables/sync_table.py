@@ -113,7 +113,8 @@ class Table(TableWrites[R]):
         asynchronous iterable. ``last_wins``: a key may occur again, and its rows take effect in their order.
         ``is_json``: for fields that can hold text and other values, whether the text in their column is JSON.
 
-        A load is not atomic, but it is safe to repeat, with a new cursor or generator. In a transaction, use
+        The whole source is converted first, into a temporary file if it is large, so a flaw in it changes nothing. The
+        writes are not atomic, but a load is safe to repeat, with a new cursor or generator. In a transaction, use
         ``put_many``. ``timeout``: seconds for each batch. Errors: as put_many; CodecError with the row and the column
         for a value that does not fit its field, or would change or be lost, and for a key that occurs twice.
         """

@@ -9,13 +9,39 @@ from typing import Any
 
 import pyarrow as pa
 
+from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.arrow.columns import family_of, field_of
 from flaredb.client.tables.exact_values import JsonText, NarrowFloat, TextColumn, Unreadable, kind_of
+from flaredb.model.limits import MIB
 
 ERRORS = (ValueError, OverflowError, KeyError, TypeError, pa.ArrowNotImplementedError)
 """What pyarrow raises for a value that it cannot convert."""
 
+SLICE_ROWS = 1_024
+SLICE_BYTES = 2 * MIB
+
+UNNAMED_LEVEL = "__index_level_{}__"
+"""The column in which pandas keeps a level of an index that has no name."""
+
 _EXACT_BELOW = {pa.float32(): 2**24, pa.float16(): 2**11}
+
+
+def rows_per_slice(rows: int, size_bytes: int) -> int:
+    """How many of these rows to make Python objects of at a time."""
+    return max(1, min(SLICE_ROWS, SLICE_BYTES * rows // max(size_bytes, 1)))
+
+
+def by_name(columns: list[tuple[str, list[Any]]]) -> dict[str, list[Any]]:
+    """Errors: CodecError if a name is there twice."""
+    if len(named := dict(columns)) < len(columns):
+        twice = next(name for name, values in columns if named[name] is not values)
+        raise CodecError(f"the source has two columns {twice!r}: rename or drop one")
+    return named
+
+
+def columns_of(batch: Any) -> dict[str, list[Any]]:
+    """The values of a record batch. Errors: CodecError."""
+    return by_name([(c.name, python_values(c, array)) for c, array in zip(batch.schema, batch.columns, strict=True)])
 
 
 def python_values(column: Any, array: Any) -> list[Any]:

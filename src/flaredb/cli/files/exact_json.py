@@ -12,6 +12,7 @@ from flaredb.cli.cells import CONTROL
 from flaredb.model.limits import ENTRY_ROOM_BYTES, ENTRY_SIZE_BYTES_MAX
 from flaredb.values import NESTING_MAX
 
+_SPACES = " \t\r\n"
 _TOO_DEEP = f"arrays and objects are nested more than {NESTING_MAX} deep"
 
 STRUCTURE_BYTES_MAX = ENTRY_SIZE_BYTES_MAX + ENTRY_ROOM_BYTES
@@ -36,7 +37,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return fields
 
 
-_decode = json.JSONDecoder(parse_float=Number, parse_int=Number, object_pairs_hook=_object).decode
+_DECODER = json.JSONDecoder(parse_float=Number, parse_int=Number, object_pairs_hook=_object)
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
@@ -44,13 +45,21 @@ def load(text: str) -> Any:
     """Parse JSON. Errors: JSONDecodeError; ValueError for a repeated field, and beyond the limits above."""
     if len(text) > STRUCTURE_BYTES_MAX:
         _check_size(text)
+    value, end = load_at(text, len(text) - len(text.lstrip(_SPACES)))
+    if text[end:].strip(_SPACES):
+        raise json.JSONDecodeError("Extra data", text, end)
+    return value
+
+
+def load_at(text: str, start: int) -> tuple[Any, int]:
+    """The value that begins there, and its end. Errors: as ``load``, except for the size."""
     try:
-        value = _decode(text)
+        value, end = _DECODER.raw_decode(text, start)
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
-    if text.count("[") + text.count("{") > NESTING_MAX:
+    if end - start > NESTING_MAX and text.count("[", start, end) + text.count("{", start, end) > NESTING_MAX:
         _check_nesting(value, 1)
-    return value
+    return value, end
 
 
 def _check_size(text: str) -> None:
