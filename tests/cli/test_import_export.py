@@ -181,9 +181,8 @@ def test_a_bad_row_is_named_and_nothing_is_written(row: bytes, rig: Rig, tmp_pat
     file = tmp_path / "pairs.csv"
     file.write_bytes(numbered(2_500) + row + b"\nz,1\n")
     dry, ran = (rig.kv("import", str(file), *options) for options in (["--dry-run"], []))
-    first, second = ran.err.splitlines()
     assert (ran.code, ran.out, dry.err, list(rig.db)) == (1, "", ran.err, [])
-    assert (first.startswith(f"flaredb: {file}, line 2,501: "), second) == (True, "flaredb: nothing was written")
+    assert re.fullmatch(f"flaredb: {file}, line 2,501: .*; nothing was written\n", ran.err)
 
 
 def test_an_endless_line_is_refused(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:

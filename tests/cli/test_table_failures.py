@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import re
 from dataclasses import dataclass
@@ -22,6 +23,10 @@ class Seat:
     guest: str
     paid: float | None = None
     note: str = ""
+
+
+def cause_in(said):
+    return said.partition("\n")[0].removesuffix("; nothing was written")
 
 
 @pytest.fixture
@@ -65,7 +70,7 @@ def test_following_the_advice_gives_the_table_of_a_clean_run(rig, seats, monkeyp
             ran = load(rig, text, *options, "--skip", skip, name="seats")
         reason, _, advice = ran.err.partition("\n")
         if "connection broke" not in reason:
-            assert (dry.code, dry.err.partition("\n")[0]) == (ran.code, reason)
+            assert (dry.code, cause_in(dry.err)) == (ran.code, cause_in(reason))
         if not ran.code:
             break
         skip = found[1] if (found := re.search(r"go on with --skip (\d+)", advice)) else skip
@@ -128,7 +133,7 @@ def test_rows_that_swap_unique_values_are_not_blamed_for_a_later_line(rig, seats
 def test_a_dry_run_meets_what_the_table_refuses(rig, seats, text):
     seats()
     dry, ran = (load(rig, text, *options, name="seats") for options in (["--dry-run"], []))
-    assert (dry.code, dry.err.splitlines()[0]) == (1, ran.err.splitlines()[0])
+    assert (dry.code, cause_in(dry.err)) == (1, cause_in(ran.err))
 
 
 @pytest.mark.thorough
@@ -150,3 +155,23 @@ def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monk
         rig.done("import", file, *command.split()[1:])
     assert max(held) < 5_000_000
     assert table.index("guest").count(startswith="old" if "absent" in command else "g") == 60
+
+
+@pytest.mark.parametrize("meanwhile", ["a row", "an index"])
+def test_a_new_table_that_a_program_writes_meanwhile_stays_right(rig, db, monkeypatch, meanwhile):  # noqa: F811
+    table = db.table("seats", Seat, key="id", indexes={"guest": "guest"} if meanwhile == "an index" else {})
+    commit = RowWrites._commit
+
+    async def disturbed(writes, entries, bytes_max):
+        if entries[0].line == 6:
+            await asyncio.to_thread(
+                table.build_indexes if meanwhile == "an index" else lambda: table.put(Seat(5, "x", note="kept"))
+            )
+        return await commit(writes, entries, bytes_max)
+
+    monkeypatch.setattr(importing, "BATCH_PAIRS", 2)
+    monkeypatch.setattr(RowWrites, "_commit", disturbed)
+    text = "id,guest\n" + "".join(f"{n},g{n}\n" for n in range(8))
+    assert load(rig, text, "--key-column", "id", "--type", "id=int", name="seats").code == 0
+    assert list(table.scan()) == [Seat(n, f"g{n}", note="kept" * (n == 5 and meanwhile == "a row")) for n in range(8)]
+    assert not table.check().problems

@@ -38,7 +38,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 _DECODER = json.JSONDecoder(parse_float=Number, parse_int=Number, object_pairs_hook=_object)
-_encode = json.JSONEncoder(ensure_ascii=False).encode
+_encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def load(text: str) -> Any:
@@ -90,7 +90,8 @@ def dump(value: Any, space: str = "") -> str:
 
 def stored(value: Any) -> bytes:
     """The bytes that an import stores for an object. Half of a surrogate pair stays an escape."""
-    return dump(value).encode(errors="backslashreplace")
+    is_text = type(value) is dict and set(map(type, value.values())) == {str}  # as a row of csv
+    return (_encode(value) if is_text else dump(value)).encode(errors="backslashreplace")
 
 
 def printable(value: Any) -> str:

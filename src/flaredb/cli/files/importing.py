@@ -181,13 +181,7 @@ class Import:
         except (FlareDBError, OSError) as error:
             if writing is None and isinstance(error, ConnectionError):
                 raise
-            _tell(
-                what
-                + (error.described(self._unit) if isinstance(error, BadLine) else f": {with_timeout_option(error)}")
-            )
-            if writing is None and 0 < getattr(error, "line", 0) == getattr(self.source, "unended_line", 0):
-                _tell("the last line has no line end, so the file may be cut off, and its last value incomplete")
-            self._tell_reached(writing, error.line if isinstance(error, BadLine) else 0)
+            self._tell_failure(what, error, writing)
             return EXIT_FAILURE
         except asyncio.CancelledError:
             self._tell_reached(writing, 0)
@@ -206,6 +200,17 @@ class Import:
     @property
     def _unit(self) -> str:
         return self.source.unit if self.source else "line"
+
+    def _tell_failure(self, what: str, error: Exception, writing: Writing | None) -> None:
+        line = error.line if isinstance(error, BadLine) else 0
+        reason = error.described(self._unit) if isinstance(error, BadLine) else f": {with_timeout_option(error)}"
+        if writing is not None:
+            _tell(what + reason)
+            self._tell_reached(writing, line)
+            return
+        _tell(f"{what}{reason}; nothing was written")
+        if line and line == getattr(self.source, "unended_line", 0):
+            _tell("the last line has no line end, so the file may be cut off, and its last value incomplete")
 
     def _tell_reached(self, writing: Writing | None, refused: int) -> None:
         """Say how to go on. ``refused``: the line that a table has refused, or 0."""
