@@ -1,4 +1,4 @@
-"""Arrow, corrections and Parquet beside a scan of the same table: ``python -m bench data``.
+"""Arrow, corrections and files beside a scan of the same table: ``python -m bench data``.
 
 The figure is the CPU time of the client and one store, without the import of pyarrow. Rows have 11 fields and one
 index. Each ratio is the median of those of the rounds. The commands run once, and also show their peak memory.
@@ -32,6 +32,14 @@ peak_kib = lambda: pathlib.Path("/proc/self/status").read_text().partition("VmHW
 atexit.register(lambda: print(time.process_time(), peak_kib()))
 main()
 """
+NUMBERS = "id", "flight", "dep_delay", "arr_delay", "air_time", "distance"
+COMMANDS = (
+    "export flights flights.parquet",
+    "import copy flights.parquet --key-column id",
+    "export flights flights.csv",
+    "import sheet flights.csv --key-column id --type time_hour=datetime "
+    + " ".join(f"--type {n}=int" for n in NUMBERS),
+)
 
 
 @dataclass
@@ -91,7 +99,19 @@ def main(argv: list[str]) -> None:
             seconds = statistics.median(each[0] for each in took)
             print(f"{name}: {seconds:.2f} s, {both:.2f} scans; in the client alone {client:.2f}")
         with tempfile.TemporaryDirectory() as folder:
-            for words in () if options.no_commands else ("export flights", "import --key-column id copy"):
-                command = [sys.executable, "-c", COMMAND, "table", *words.split(), f"{folder}/flights.parquet"]
-                said = subprocess.check_output([*command, "--db", cluster.url, "--timeout", "60"]).split()
-                print(f"table {words.split()[0]}: {float(said[-2]):.2f} s in the command, {int(said[-1]) >> 10} MiB")
+            for words in () if options.no_commands else COMMANDS:
+                command = [
+                    sys.executable,
+                    "-c",
+                    COMMAND,
+                    "table",
+                    *words.split(),
+                    "--db",
+                    cluster.url,
+                    "--timeout",
+                    "60",
+                ]
+                store_s = cpu_seconds(cluster.pids)
+                own_s, peak_kib = subprocess.check_output(command, cwd=folder).split()[-2:]
+                cpu = f"{float(own_s):.2f} s in the command, {cpu_seconds(cluster.pids) - store_s:.2f} s in the store"
+                print(f"table {words.split()[0]} of {words.split()[2]}: {cpu}, {int(peak_kib) >> 10} MiB")

@@ -9,4 +9,5 @@ from bench.calls import data
 def test_each_call_and_command_has_its_line(capsys):
     data.main(["--rows", "500", "--rounds", "1"])
     names = [line.partition(":")[0] for line in capsys.readouterr().out.splitlines()]
-    assert names == ["load", "scan", "to_arrow", "update_range of 1%", "table export", "table import"]
+    commands = [f"table {verb} of flights.{form}" for form in ("parquet", "csv") for verb in ("export", "import")]
+    assert names == ["load", "scan", "to_arrow", "update_range of 1%", *commands]

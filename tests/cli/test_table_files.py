@@ -36,6 +36,7 @@ def imported(rig, text, options=""):
         ("id,pin\na,1\n", f"{KEY} --ignore-column pim", [{"id": "a", "pin": "1"}], '--ignore-column names "pim"'),
         ("id,x\n1.0,a\n", f"{KEY} --type id=int", [{"id": 1, "x": "a"}], ""),
         ("id,x\n1.0,a\n", KEY, [{"id": "1.0", "x": "a"}], ""),
+        ("id,x\ntotal,1\ntotal,5\n", f"{KEY} --key-column x", [{"id": "total", "x": x} for x in "15"], ""),
         ("id,id\na,b\n", "--key-column id_2", [{"id": "a", "id_2": "b"}], ""),
         ("id,kg\na,NA\nb,#N/A\nc,\\N\n", KG, [{"id": key, "kg": None} for key in "abc"], "taken as no value"),
         ('{"id": "a", "kg": NaN}\n', KG, [{"id": "a", "kg": None}], "taken as no value"),

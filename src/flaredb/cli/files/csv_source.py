@@ -7,7 +7,6 @@ export is sorted, so in a sorted file such a row is data. They also wrote carria
 from __future__ import annotations
 
 import csv
-import math
 import re
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
@@ -17,7 +16,7 @@ from typing import Any, BinaryIO
 
 from flaredb.cli.files.csv_header import HEAD_LINES, Row, find_header
 from flaredb.cli.files.flaws import BadLine, Notes
-from flaredb.cli.files.names import ESCAPED, KIND, Escaped, QuotedEmpty, columns_named, folded, unescaped
+from flaredb.cli.files.names import ESCAPED, Escaped, QuotedEmpty, columns_named, folded, unescaped
 from flaredb.cli.files.text import BATCH_CHARACTERS, BATCH_ROWS, LINE_BYTES_MAX, Reading, TextFile
 from flaredb.client.tables.pipeline import Batch
 from flaredb.model.keys import parse_key
@@ -207,23 +206,24 @@ class CsvSource(TextFile):
         notation = _OLD_EXPORTS.get(self._head[0]) if self._reading.key is None else None
         if self.delimiter == "," and not self._head[0].endswith(("\r", "\r\n")):
             with suppress(ValueError):
-                keys = (r[0].encode() if notation is None else parse_key(notation + r[0]) for _, r in self._rows())
-                return all(key < later for key, later in pairwise(keys))
+                cells = (row[0] for _, row in self._rows())
+                if notation is None:  # a key may have further fields
+                    return all(key <= later for key, later in pairwise(map(unescaped, cells)))
+                return all(key < later for key, later in pairwise(parse_key(notation + cell) for cell in cells))
         return False
 
     def _is_total(self, last: Row) -> bool:
-        """Whether the last row is labelled so. In a file like an export, one of its cells must be a sum as well."""
-        if folded(last[1][0]).rstrip(":") not in _TOTALS or len(self.names) < 2 or KIND in self.names or self._is_pg:
+        """Whether the last row is labelled so. In a file like an export, a cell must be a sum of several as well."""
+        is_export = self._is_pg or any(name.startswith("flaredb_") for name in self.names)
+        if folded(last[1][0]).rstrip(":") not in _TOTALS or len(self.names) < 2 or is_export:
             return False
         if not self._is_sorted or not any(last[1][1:]):
             return True
-        sums = [0.0] * len(self.names)
-        for _, row in self._data(0):
-            sums = [total + _number(cell) for total, cell in zip(sums, row, strict=True)]
-        return any(
-            total and math.isclose(total, 2 * _number(cell), rel_tol=0.01)
-            for total, cell in zip(sums, last[1], strict=True)
-        )
+        sums, terms = [0.0] * len(self.names), [0] * len(self.names)
+        for row in (row for line, row in self._data(0) if line < last[0]):
+            for at, number in enumerate(map(_number, row)):
+                sums[at], terms[at] = sums[at] + number, terms[at] + bool(number)
+        return any(terms[at] > 1 and abs(sums[at] - _number(cell)) < 0.05 for at, cell in enumerate(last[1]))
 
 
 def _number(cell: str) -> float:

@@ -179,8 +179,8 @@ class Import:
             writing = await prepare()
             await writing.write(self.spool, "read" if self._is_dry else "imported", self._noun)
         except (FlareDBError, OSError) as error:
-            if writing is None and isinstance(error, ConnectionError):
-                raise
+            if writing is None and (isinstance(error, ConnectionError) or getattr(error, "filename", None)):
+                raise  # the cluster or the file is not there
             self._tell_failure(what, error, writing)
             return EXIT_FAILURE
         except asyncio.CancelledError:

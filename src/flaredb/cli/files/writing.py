@@ -110,6 +110,8 @@ class Writing:
                 return client.put_if_absent(*pairs.popitem(), ttl=ttl, **options)
             return client.put_many(pairs, ttl=ttl, idempotent=True, **options)
 
+        if len(parts) == 1:
+            return await put(*parts[0]) is False
         for at in range(0, len(parts), CALLS_AT_ONCE):
             present += (await asyncio.gather(*(put(*part) for part in parts[at : at + CALLS_AT_ONCE]))).count(False)
         return present
