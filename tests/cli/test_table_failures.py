@@ -13,6 +13,7 @@ import flaredb
 from flaredb.cli.files import importing
 from flaredb.cli.kv import table_pairs
 from flaredb.cli.table.row_writes import RowWrites
+from flaredb.client.tables.stored import Layout
 from flaredb.errors import UndeterminedError
 from tests.cli.test_table import db, load  # noqa: F401
 
@@ -160,13 +161,11 @@ def test_short_lines_for_long_rows_are_imported_a_few_at_a_time(rig, seats, monk
 @pytest.mark.parametrize("meanwhile", ["a row", "an index"])
 def test_a_new_table_that_a_program_writes_meanwhile_stays_right(rig, db, monkeypatch, meanwhile):  # noqa: F811
     table = db.table("seats", Seat, key="id", indexes={"guest": "guest"} if meanwhile == "an index" else {})
-    commit = RowWrites._commit
+    commit, row = RowWrites._commit, (Layout(b"", "seats").below("row", 5), b'{"id":5,"guest":"x","note":"kept"}')
 
     async def disturbed(writes, entries, bytes_max):
         if entries[0].line == 6:
-            await asyncio.to_thread(
-                table.build_indexes if meanwhile == "an index" else lambda: table.put(Seat(5, "x", note="kept"))
-            )
+            await asyncio.to_thread(table.build_indexes if meanwhile == "an index" else lambda: db.put(*row))
         return await commit(writes, entries, bytes_max)
 
     monkeypatch.setattr(importing, "BATCH_PAIRS", 2)
