@@ -27,14 +27,14 @@ from bench.placement.workloads import ROWS, Draw, Workload, row_key
 
 from flaredb import __version__
 from flaredb.model.commands import Request, TxnWrite
-from flaredb.model.cpu_load import CpuLoad, Cut, Obstacle
+from flaredb.model.cpu_load import PERIOD_MS, CpuLoad, Cut, Obstacle
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import plain_key_from
 from flaredb.model.region import PeerRole, Region
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.store.placement import load
 from flaredb.store.placement.cuts import find_cuts
-from flaredb.store.placement.load import PERIOD_MS, LoadWindow
+from flaredb.store.placement.load import LoadWindow
 from flaredb.store.placement.samples import SAMPLES_MAX, Sample, Sampler, _sample_of
 from flaredb.store.replicas.stats import Traffic
 from flaredb.txn.rows import encode_key

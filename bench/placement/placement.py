@@ -20,7 +20,9 @@ SMALL, LARGE, HUGE = (3, 4), (3, 16), (10, 20)
 ALL_RUNS = [
     *product(["ramp"], [SMALL, LARGE, HUGE], ["gets", "puts", "tenants"]),
     *product(["pause", "steady"], [SMALL, LARGE], ["tenants"]),
-    ("night", SMALL, "tenants"),
+    *product(["relief", "returning"], [(3, 1), SMALL], ["gets"]),
+    ("imports", (4, 1), "transfers"),
+    ("absent", (12, 1), "mixed"),
     *product(["daily"], [SMALL], ["tenants", "transfers"]),
     ("dip", SMALL, "inserts"),
     *product(["warm", "slow_host", "host_down"], [SMALL, LARGE], ["mixed"]),

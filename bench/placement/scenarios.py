@@ -9,6 +9,8 @@ from random import Random
 from bench.placement.model import Host, Model
 from bench.placement.workloads import WORKS, single_rows
 
+from flaredb.model.ids import StoreId
+
 HOUR_S = 3_600
 Result = tuple[Model, float]
 
@@ -65,8 +67,23 @@ def ramp(setup: Setup) -> Result:
     return _spread(setup.started(), setup)
 
 
-def pause(setup: Setup, seconds: int = 300) -> Result:
-    """The first minute after five without load, in which PD got a new leader ÷ the minute before."""
+def relief(setup: Setup) -> Result:
+    """One caller's inserts keep the leader busy before the load begins: the most seconds until a split, in 8 tries."""
+    longest_s = 0.0
+    for attempt in range(8):
+        model = Model(setup.hosts, setup.mib, seed=setup.seed + attempt)
+        model.start(WORKS["inserts"], 1)
+        model.serve(3 + 3 * attempt)
+        model.start(WORKS[setup.work], setup.callers, has_proxies=setup.has_proxies)
+        began_ms = model.now_ms
+        while len(model.regions) == 1 and model.now_ms < began_ms + 60_000:
+            model.serve(1.5)
+        longest_s = max(longest_s, (model.now_ms - began_ms) / 1000)
+    return model, longest_s
+
+
+def pause(setup: Setup, seconds: int = 240) -> Result:
+    """The first minute after four without load, in which PD got a new leader ÷ the minute before."""
     model = ramp(setup)[0]
     before, model.demand = model.serve(60), 0
     model.serve(seconds / 3)
@@ -76,9 +93,28 @@ def pause(setup: Setup, seconds: int = 300) -> Result:
     return model, model.serve(60) / before
 
 
-def night(setup: Setup) -> Result:
-    """The same for ten hours without load."""
-    return pause(setup, 10 * HOUR_S)
+def returning(setup: Setup) -> Result:
+    """A peak of twice one region's rate returns after eight minutes: its first minute ÷ the offered load."""
+    model = setup.started()
+    peak = model.demand = 2 * model.serve(3)
+    model.serve(360)
+    model.demand = 0
+    model.serve(480)
+    model.demand, model.copied_mib = peak, 0
+    return model, model.serve(60) / peak
+
+
+def imports(setup: Setup, rests_s: tuple[int, ...] = (1_800, 600)) -> Result:
+    """Two imports of six minutes, half an hour apart: four callers' rate ten minutes later ÷ their rate before."""
+    model = Model(setup.hosts, setup.mib, seed=setup.seed)
+    model.start(WORKS[setup.work], 4)
+    before = model.serve(9)
+    for rest_s in rests_s:
+        model.start(WORKS["puts"], setup.callers)
+        model.serve(360)
+        model.start(WORKS[setup.work], 4)
+        model.serve(rest_s)
+    return model, model.rate / before
 
 
 def daily(setup: Setup, hour_s: int = 60) -> Result:
@@ -130,6 +166,23 @@ def host_down(setup: Setup) -> Result:
     return _spread(model, setup)
 
 
+def absent(setup: Setup) -> Result:
+    """A region gets 90 % of the load while a store without a replica of it is down: the rate ÷ that of one region."""
+    count, alone = 2 * setup.stores, setup.started().serve(3)
+    model = Model(setup.hosts, 300 * count, count, setup.seed)
+    model.start(single_rows(0.2), setup.callers, has_proxies=setup.has_proxies)
+    model.demand = alone
+    model.serve(60)
+    hot = sorted(model.regions.values(), key=lambda made: made.region.start_key)[2].region
+    model.kill(max(at for at, mib in model.sizes().items() if mib and not hot.peer_on(StoreId(at))))
+    model.serve(30)
+    weights = [9 * (at == 2) + 1 / count for at in range(count)]
+    model.start(single_rows(0.2, weights), setup.callers, has_proxies=setup.has_proxies)
+    model.demand = float("inf")
+    model.serve(setup.spread_s)
+    return model, model.rate / alone
+
+
 def growth(setup: Setup) -> Result:
     """The rate ÷ that of three stores with as many callers."""
     model = ramp(setup)[0]
@@ -149,5 +202,11 @@ def steady(setup: Setup, seconds: int = HOUR_S) -> Result:
 
 
 SCENARIOS: dict[str, Callable[[Setup], Result]] = {
-    each.__name__: each for each in (ramp, pause, night, daily, dip, warm, slow_host, host_down, growth, steady)
+    each.__name__: each
+    for kind in (
+        (ramp, relief, dip, warm, growth, steady),
+        (pause, returning, daily, imports),
+        (slow_host, host_down, absent),
+    )
+    for each in kind
 }

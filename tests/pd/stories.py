@@ -8,6 +8,8 @@ from bench.placement.model import Model
 from bench.placement.scenarios import layout
 from bench.placement.workloads import ROWS, WORKS, Draw, Transaction, row_key, single_rows
 
+from flaredb.txn.rows import encode_key
+
 UNLIMITED = float("inf")
 
 
@@ -34,6 +36,12 @@ def with_hot_keys(draw, share, keys, is_written):
         return Transaction(written=[rng.choice(keys)]) if is_written else Transaction([[rng.choice(keys)]])
 
     return hot_or_not
+
+
+def hot_range(at, count, write_share=0.0):
+    """Nine tenths of the calls go to one of so many equal ranges."""
+    weights = [9 * (each == at) + 1 / count for each in range(count)]
+    return Load(f"{write_share:.0%} puts, mostly in range {at} of {count}", single_rows(write_share, weights))
 
 
 def heavy_load(rng):
@@ -84,16 +92,18 @@ def pulse_lengths(rng):
 class Story:
     """A drawn cluster, and what has happened to it. PD gets a new leader at each of the seconds in ``elections``.
 
-    Odd seeds have three stores, which is the commonest cluster.
+    Odd seeds have three stores, which is the commonest cluster. ``stores`` chooses among other numbers.
     """
 
-    def __init__(self, seed, mibs=(20, 200, 800, 1_000), regions=(1,), speeds=(0.7, 1.2)):
+    def __init__(self, seed, mibs=(20, 200, 800, 1_000), regions=(1,), speeds=(0.7, 1.2), stores=()):
         rng = self.rng = Random(seed)
         hosts = layout(rng.choice((3, 3, 4, 5)), rng.choice((1, 2, 2, 3)), zones=rng.random() < 0.3)
         if rng.random() < 0.5:
             hosts = [replace(host, stores=host.stores + rng.randrange(2), speed=rng.uniform(*speeds)) for host in hosts]
         if seed % 2:
             hosts = [replace(host, stores=1) for host in hosts[:3]]
+        if stores:
+            hosts = layout(rng.choice(stores), 1)
         count = rng.choice(regions)
         self.model = Model(hosts, count * rng.choice(mibs), count, seed)
         self.elections, self._load = [], None
@@ -143,6 +153,11 @@ class Story:
         rate = self.run(load, seconds)
         list(map(self.model.revive, store_ids))
         return rate
+
+    def stores_of(self, key):
+        """Those of the key's region."""
+        regions = (made.region for made in self.model.regions.values())
+        return next({peer.store_id for peer in each.peers} for each in regions if each.contains(encode_key(key)))
 
     def operators(self):
         """Those since the last call, by their kinds."""

@@ -7,31 +7,39 @@ import os
 import time
 from dataclasses import replace
 from itertools import count
-from random import Random
-from unittest.mock import patch
 
 import pytest
-from bench.placement.workloads import WORKS
+from bench.placement import scenarios
+from bench.placement.workloads import ROWS, WORKS, row_key
 
 from flaredb.model.cpu_load import BUSY_SHARE
-from flaredb.pd.cluster import region_loads
 from flaredb.pd.schedule.load import veto
 from flaredb.pd.schedule.load.usages import UNEVEN, Usages
-from flaredb.wire.pd_states import KeptLoadRecord
 from tests.marks import nightly_after
-from tests.pd.stories import PAUSE, UNLIMITED, Load, Story, heavy_load, light_load, pulse_lengths, steady_load
+from tests.pd.stories import (
+    PAUSE,
+    UNLIMITED,
+    Load,
+    Story,
+    heavy_load,
+    hot_range,
+    light_load,
+    list_of_rows,
+    pulse_lengths,
+    steady_load,
+)
 
-KEPT_S = 900
-short_days = patch.object(region_loads, "KEPT_MS", 1_000 * KEPT_S)
-"""A quarter of an hour stands for the four days for which a load is kept."""
+KEPT_S = 300
+MERGED_S = 180
+"""A spread whose load PD has forgotten is merged within this time."""
 
-MERGED_S = 300
-"""A spread whose load has been given up is merged within this time."""
+FEW = (4, 5, 6)
+"""So many stores can take copies, but are too few for transactions to gain from a spread."""
 
 
-def comes_to_rest(seed, replica_read=False):
+def comes_to_rest(seed, replica_read=False, stores=()):
     """Eight minutes without an order begin within 17 minutes."""
-    story = Story(seed, regions=(1, 1, 6, 12, 24))
+    story = Story(seed, regions=(1, 1, 6, 12, 24), stores=stores)
     story.model.replica_read = replica_read
     if story.rng.random() < 0.5:
         story.run(heavy_load(story.rng), story.rng.choice((9, 45, 120)))
@@ -50,39 +58,72 @@ def a_burst_leaves_nothing(seed):
     story = Story(seed, mibs=(20, 200, 800, 1_000, 1_300), speeds=(1, 1))
     between = story.rng.choice((PAUSE, replace(heavy_load(story.rng), demand=500), light_load(story.rng)))
     before = story.run(between, story.rng.uniform(1, 10))
-    story.elect_within(180, story.rng.randrange(3))
+    story.elect_within(180, elections := story.rng.randrange(3))
     lengths_s = story.rng.choices((4.5, 6, 7.5, 9, 12), k=story.rng.choice((1, 1, 2)))
     for seconds in lengths_s:
         story.run(replace(steady_load(story.rng), callers=0, demand=UNLIMITED), seconds)
         story.run(between, story.rng.choice((60, 150)))
-    story.run(between, MERGED_S + 120)
-    if between is PAUSE or max(lengths_s) < 9:  # a busy store is saturated sooner
-        assert not story.model.copied_mib, story
-    assert len(story.model.regions) == 1 or story.model.copied_mib, story
-    assert story.model.rate >= 0.95 * before, story
+    story.run(between, KEPT_S + MERGED_S)
+    if not elections:  # a new leader takes the parts for ordinary regions, which need not be small
+        assert not story.model.copied_mib or (between is not PAUSE and max(lengths_s) >= 9), story  # busy before
+        assert len(story.model.regions) == 1 or story.model.copied_mib, story
+    assert story.model.rate >= 0.95 * before or (elections and story.model.mib > 800), story
 
 
-def other_work_regains_its_rate(seed):
-    """Within a minute if nothing was copied, and otherwise once the copies are no longer held."""
-    story = Story(seed, mibs=(20, 200, 800), speeds=(1, 1))
-    model, rng = story.model, story.rng
-    works = [light_load(rng), replace(light_load(rng), callers=rng.choice((1, 4) if seed % 2 == 0 else (1, 16, 192)))]
-    rates = [story.run(work, 4.5) for work in works]
-    began_s = story.now_s
+def other_work_regains_its_rate(seed, stores=()):
+    """Within a minute if nothing was copied, and otherwise once PD has forgotten the load, also if that recurs."""
+    story = Story(seed, mibs=(20, 200, 800), speeds=(1, 1), stores=stores)
+    model, rng, is_three = story.model, story.rng, len(story.model.stores) == 3
+    works = [light_load(rng), replace(light_load(rng), callers=rng.choice((1, 16, 192) if is_three else (1, 4)))]
+    rates, heavy = [story.run(work, 4.5) for work in works], heavy_load(rng)
     for work, before in zip(works, rates, strict=True):
-        heavy, seconds = heavy_load(rng), rng.choice((9, 45, 150, 330))
+        seconds = rng.choice((9, 45, 150, 330))
         if seconds > 9 and rng.random() < 0.3:
             story.pulse(heavy, *pulse_lengths(rng), seconds)
         else:
             story.run(heavy, seconds)
-        age_s = story.now_s - began_s
-        held_s = region_loads.HELD_FACTOR * age_s if 1_000 * age_s >= region_loads.HELD_AGE_MS_MIN else 0
         story.run(PAUSE, rng.choice((0, 0, 90)))
         if model.copied_mib:
-            story.elect_within(held_s, rng.randrange(3))
-        assert story.run(work, held_s + MERGED_S if model.copied_mib else 60) >= 0.95 * before, story
-        if model.copied_mib and age_s > 90:  # the next load would count as its return, and be held for an hour
-            break
+            story.elect_within(60, rng.randrange(2))
+        assert story.run(work, 60 + KEPT_S + MERGED_S if model.copied_mib else 60) >= 0.95 * before, story
+
+
+def a_burst_on_a_busy_store_copies_nothing(seed):
+    story = Story(seed, mibs=(200,), stores=FEW)
+    story.run(work := light_load(story.rng), 10)
+    story.run(heavy_load(story.rng), story.rng.choice((6, 7.5)))
+    story.run(work, 30)
+    assert not story.model.copied_mib, story
+
+
+def reads_of_many_keys_undo_a_split(seed):
+    story = Story(seed | 1, mibs=(20, 200, 800), speeds=(1, 1))
+    story.run(Load("gets", WORKS["gets"]), story.rng.choice((9, 90)))
+    assert len(story.model.regions) > 1, story
+    story.run(Load("lists", list_of_rows, story.rng.choice((1, 2, 4))), 60)
+    assert len(story.model.regions) == 1, story
+
+
+def a_short_lull_undoes_nothing(seed):
+    """Calls for single keys may go on in it."""
+    story = Story(seed, mibs=(20, 200, 800), stores=(3, *FEW))
+    load = heavy_load(story.rng)
+    before = story.run(load, 240)
+    for _ in range(2):
+        count = len(story.model.regions)
+        story.run(replace(load, demand=story.rng.choice((0, 0.02, 0.1)) * before), story.rng.choice((30, 120, 270)))
+        assert len(story.model.regions) >= 0.75 * count, story  # parts with little load merge at any time
+        assert story.run(load, 3) >= 0.85 * before, story
+        story.run(load, 30)
+
+
+def a_moving_load_leaves_no_trail(seed):
+    """As in a time series. Only the ranges of the last minutes have parts."""
+    story, counts = Story(seed, mibs=(200, 800), stores=(3, *FEW)), []
+    for at in range(10):
+        story.run(hot_range(at, 10), 150)
+        counts.append(len(story.model.regions))
+    assert counts[-1] <= 1.5 * max(counts[:3]), f"{counts} regions: {story}"
 
 
 def a_returning_load_is_relieved_again(seed):
@@ -121,13 +162,43 @@ def a_rolling_restart_copies_nothing(seed):
     assert "move-hot-region" not in story.operators(), story
 
 
-def an_absent_store_delays_only_copies(seed):
-    """The split is undone once the store is back, because a merge needs all replicas."""
+def a_distant_absence_delays_nothing(seed):
+    """The absent store has no replica of the hot region, but may share other regions with its stores."""
+    rates = []
+    for is_absent in False, True:
+        story = Story(seed, mibs=(300,), regions=(12, 24), stores=(6, 9, 12))
+        count, writes = len(story.model.regions), story.rng.choice((0, 0.2))
+        usual = Load("mixed", WORKS["mixed"], demand=story.rng.choice((500, 5_000)))
+        story.run(usual, 30)
+        hot = story.rng.randrange(count)
+        others = story.model.stores.keys() - story.stores_of(row_key(ROWS * hot // count + 1))
+        absent, away_s = story.rng.choice(sorted(others)), story.rng.choice((3, 30, 120))
+        if is_absent:
+            story.model.kill(absent)
+        story.run(usual, away_s)
+        rates.append(story.run(hot_range(hot, count, writes), 120) / (len(story.model.stores) - is_absent))
+    assert rates[1] >= 0.75 * rates[0], story
+
+
+def a_burst_beside_an_absent_store_splits_nothing(seed):
+    """A merge needs all replicas, so the split would stay."""
+    story = Story(seed, mibs=(20, 200), speeds=(1, 1), stores=(3, *FEW))
+    story.model.kill(story.rng.choice(sorted(story.stores_of(b""))))
+    work = light_load(story.rng)
+    story.run(story.rng.choice((PAUSE, work)), story.rng.choice((15, 60, 300)))
+    for _ in range(3):
+        story.run(heavy_load(story.rng), story.rng.choice((6, 12, 18)))
+        story.run(work, 30)
+    assert len(story.model.regions) == 1, story
+
+
+def a_lasting_load_beside_an_absent_store_is_split(seed):
+    """Nothing is copied, and the split is undone once the store is back."""
     story = Story(seed, speeds=(1, 1))
     model, load = story.model, Load(name := story.rng.choice(("gets", "mixed", "pages")), WORKS[name])
     (made,) = model.regions.values()
     model.kill(absent := story.rng.choice(made.region.peers).store_id)
-    story.run(PAUSE, story.rng.choice((3, 30, 300)))
+    story.run(PAUSE, story.rng.choice((3, 30, 120)))
     alone = story.run(load, 3)
     assert story.run(load, 45) >= 1.4 * alone, story
     story.run(load, 120)
@@ -138,27 +209,48 @@ def an_absent_store_delays_only_copies(seed):
     assert len(model.regions) == 1, story
 
 
-def _spreads(seed, elections):
-    """For each minute of a story, whether the database has several regions."""
-    story = Story(seed, mibs=(20, 200, 400))
-    heavy, light, spread = heavy_load(story.rng), light_load(story.rng), []
-    for _ in range(story.rng.choice((1, 2, 2))):
-        story.run(heavy, story.rng.choice((36, 150, 420)))
-        load, minutes = story.rng.choice((PAUSE, light)), story.rng.choice((8, 25))
-        story.elect_within(60 * minutes, elections, Random(seed))
-        for _ in range(minutes):
-            story.run(load, 60)
-            spread.append(len(story.model.regions) > 1)
-    return story, spread
+def a_load_after_a_restart_spreads(seed):
+    story = Story(seed, mibs=(200,), stores=(6, 9))
+    story.take_away([story.rng.choice(sorted(story.stores_of(b"")))], PAUSE, 30)
+    story.run(PAUSE, story.rng.choice((15, 60)))
+    alone = story.run(load := Load("gets", WORKS["gets"]), 3)
+    assert story.run(load, 90) >= 0.7 * len(story.model.stores) * alone, story
 
 
-@short_days
-def a_new_leader_decides_alike(seed):
-    (_, by_one), (story, by_several) = _spreads(seed, 0), _spreads(seed, 1 + seed % 3)
-    for minute, is_spread in enumerate(by_several):
-        assert is_spread in by_one[max(minute - 5, 0) : minute + 3], f"minute {minute} of the pauses: {story}"
+def relief_begins_within_8_s(seed):
+    """Whatever came before."""
+    story = Story(seed, mibs=(20, 200), speeds=(1, 1), stores=(3, *FEW))
+    before = story.rng.choice((PAUSE, Load("inserts", WORKS["inserts"], 1), light_load(story.rng)))
+    story.run(before, story.rng.uniform(1, 40))
+    story.run(Load("gets", WORKS["gets"], story.rng.choice((32, 0))), 7.5)
+    assert "split-region" in story.operators(), story
 
 
+def a_new_leader_waits_five_minutes(seed):
+    """Then it merges what has no load."""
+    story = Story(seed, mibs=(20, 200), stores=(3, *FEW))
+    story.run(heavy_load(story.rng), story.rng.choice((36, 150)))
+    story.run(PAUSE, story.rng.choice((15, 120)))
+    story.model.restart_pd()
+    story.operators()
+    story.run(PAUSE, KEPT_S - 10)
+    assert "merge-region" not in story.operators(), story
+    story.run(PAUSE, MERGED_S)
+    assert len(story.model.regions) == 1, story
+
+
+SHORT_PROMISES = (
+    a_burst_on_a_busy_store_copies_nothing,
+    reads_of_many_keys_undo_a_split,
+    a_short_lull_undoes_nothing,
+    a_moving_load_leaves_no_trail,
+    a_distant_absence_delays_nothing,
+    a_burst_beside_an_absent_store_splits_nothing,
+    a_lasting_load_beside_an_absent_store_is_split,
+    a_load_after_a_restart_spreads,
+    relief_begins_within_8_s,
+    a_new_leader_waits_five_minutes,
+)
 PROMISES = (
     comes_to_rest,
     a_burst_leaves_nothing,
@@ -166,10 +258,9 @@ PROMISES = (
     a_returning_load_is_relieved_again,
     pulses_spread_like_a_steady_load,
     a_rolling_restart_copies_nothing,
-    an_absent_store_delays_only_copies,
-    a_new_leader_decides_alike,
+    *SHORT_PROMISES,
 )
-HOT_KEY_SEED, DEAD_SPREAD_SEED, BUSY_FOLLOWERS_SEED = 240, 3, 6
+HOT_KEY_SEED, BUSY_FOLLOWERS_SEED = 240, 6
 
 
 @pytest.mark.thorough
@@ -179,11 +270,14 @@ def test_placement_comes_to_rest(seed):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(2, [HOT_KEY_SEED, *range(12)]))
-def test_it_also_comes_to_rest_if_clients_read_from_all_replicas(seed, request):
-    if seed == BUSY_FOLLOWERS_SEED:
-        reason = "a known fault: steps fill the followers of one region (docs/internals/placement.md)"
-        request.applymarker(pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True))
+@pytest.mark.parametrize("seed", nightly_after(1, range(8)))
+def test_it_comes_to_rest_on_a_few_stores(seed):
+    comes_to_rest(seed, stores=FEW)
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("seed", nightly_after(2, [HOT_KEY_SEED, BUSY_FOLLOWERS_SEED, *range(6), *range(7, 12)]))
+def test_it_also_comes_to_rest_if_clients_read_from_all_replicas(seed):
     comes_to_rest(seed, replica_read=True)
 
 
@@ -219,14 +313,20 @@ def test_a_rolling_restart_copies_nothing(seed):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(2, range(8)))
-def test_an_absent_store_delays_only_copies(seed):
-    an_absent_store_delays_only_copies(seed)
+def test_a_recurring_load_does_no_lasting_harm_on_a_few_stores(seed):
+    other_work_regains_its_rate(seed, FEW)
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(1, range(DEAD_SPREAD_SEED, DEAD_SPREAD_SEED + 5)))
-def test_a_new_leader_forgets_nothing_that_matters(seed):
-    a_new_leader_decides_alike(seed)
+@pytest.mark.parametrize("seed", nightly_after(2, range(8)))
+@pytest.mark.parametrize("promise", SHORT_PROMISES)
+def test_a_further_promise(promise, seed):
+    promise(seed)
+
+
+@pytest.mark.thorough
+def test_a_peak_that_returns_after_its_parts_have_merged_is_mostly_served():
+    assert scenarios.returning(scenarios.Setup(scenarios.layout(3, 2), "gets"))[1] >= 0.85
 
 
 @pytest.mark.soak
@@ -249,11 +349,3 @@ def test_the_stories_find_balancers_with_an_estimate_of_their_own(monkeypatch):
     monkeypatch.setattr(veto, "_burdens", burdens)
     with pytest.raises(AssertionError, match="balance-leader"):
         comes_to_rest(HOT_KEY_SEED)
-
-
-@pytest.mark.thorough
-def test_the_stories_find_a_new_leader_that_renews_every_load(monkeypatch):
-    kept_of = region_loads._kept_of
-    monkeypatch.setattr(region_loads, "_kept_of", lambda saved: kept_of(KeptLoadRecord(saved.leading, saved.following)))
-    with pytest.raises(AssertionError, match="PD has a new leader"):
-        a_new_leader_decides_alike(DEAD_SPREAD_SEED)

@@ -7,15 +7,14 @@ from dataclasses import replace
 import pytest
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats
-from flaredb.model.cpu_load import WINDOW_MS, CpuLoad, Cut, Obstacle, RegionLoad
-from flaredb.pd.cluster.region_loads import BURST_MS, CONFIRMED_MS, KEPT_MS, KEPT_PER_STORE
+from flaredb.model.cpu_load import PERIOD_MS, WINDOW_MS, CpuLoad, Cut, Obstacle, RegionLoad
+from flaredb.pd.cluster.region_loads import KEPT_MS, REPORTED_MS, Load
 from flaredb.pd.schedule.load.changes import Changes
 from flaredb.pd.schedule.load.plan import LoadPlan
-from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS, RETRY_MS, BalanceHotRegion
+from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
-from flaredb.wire.pd_states import LoadRecord
 from tests.pd import test_merges
 
 KEY = b"000001-5"
@@ -23,7 +22,7 @@ HALVES = (Cut(KEY, 0.5, 0.5),)
 EIGHTHS = tuple(Cut(b"000001-%d" % at, at / 8, 1 - at / 8) for at in range(1, 8))
 READS = RegionLoad(1, 1, 0.95, 0.0, HALVES)
 WRITES = replace(READS, write_share=1.0)
-MINUTE_MS = 60_000
+MINUTE_MS, BEAT_MS = 60_000, 10_000
 
 
 def cluster(stores=3, **settings):
@@ -60,10 +59,10 @@ def decided(rig, *says, **more):
 
 
 def lasting(rig):
-    for _ in range(4):
+    for _ in range(5):
         if operator := scheduled(rig):
             return operator
-        test_merges.hear(rig, rig.view.now_ms + ALL_HEARD_MS)
+        test_merges.hear(rig, rig.view.now_ms + BEAT_MS)
     return None
 
 
@@ -102,17 +101,16 @@ def test_after_a_round_in_vain_the_next_report_begins_another():
     rig = cluster(6)
     beat(rig, [replace(READS, cuts=(), obstacle=Obstacle.UPKEEP)])
     assert not scheduled(rig)
-    beat(rig, [READS], after_ms=RETRY_MS)
+    beat(rig, [READS], after_ms=PERIOD_MS)
     assert scheduled(rig).desc == "split-region"
 
 
-@pytest.mark.parametrize(("others", "load"), [(0.72, 0.95), (0.02, 0.6)], ids=["a little fuller", "only busy"])
-def test_any_other_store_must_stay_uneven_until_all_have_reported(others, load):
+def test_a_store_that_is_only_busy_must_stay_uneven():
     rig = cluster()
     test_merges.report(rig, 3)
-    regions = [RegionLoad(1, 1, load - 0.1), RegionLoad(3, 1, 0.1)]
-    for said in regions, [], regions, regions:
-        beat(rig, said, {2: others, 3: others}, after_ms=10_000)
+    regions = [RegionLoad(1, 1, 0.5), RegionLoad(3, 1, 0.1)]
+    for said in regions, regions, [], regions, regions:
+        beat(rig, said, after_ms=BEAT_MS)
         assert not scheduled(rig)
     assert lasting(rig).desc == "transfer-hot-leader"
 
@@ -261,11 +259,11 @@ def test_balance_moves_regions_that_were_placed_by_load_only_if_that_evens_it_ou
     rig = cluster(6)
     for region_id in range(1, 9):
         test_merges.report(rig, region_id)
-        keep(rig, {region_id: LoadRecord(0.1, 0.05)})
+        keep(rig, {region_id: Load(0.1, 0.05, 0.1)})
     for at in range(2, 7):
         test_merges.report(rig, 10 + at, (at,))
-        keep(rig, {10 + at: LoadRecord(elsewhere / (2 if at <= 3 else 1), 0)})
-    beat(rig, after_ms=600 * MINUTE_MS)
+        keep(rig, {10 + at: Load(elsewhere / (2 if at <= 3 else 1), 0, elsewhere)})
+    beat(rig, after_ms=4 * MINUTE_MS)
     for scheduler in BalanceLeader(), BalanceRegion():
         assert bool(scheduler.schedule(rig.view).operators) == is_balanced
 
@@ -315,12 +313,6 @@ def test_the_plan_goes_around_a_store_limit(closed, limits, stores):
     assert plan(rig)[0][0] == stores
 
 
-def test_a_region_whose_halves_fit_nowhere_is_split_for_finer_cuts():
-    rig = cluster()
-    assert decided(rig, [READS], {2: 0.6, 3: 0.6}).desc == "split-region"
-    assert plan(rig) == [([1, 2, 3], 1)] * 2
-
-
 def test_a_region_that_would_fill_any_store_stays_where_it_is():
     assert decided(cluster(), [RegionLoad(1, 1, 0.8, obstacle=Obstacle.ONE_KEY)], {1: 0.95}) is None
 
@@ -352,17 +344,15 @@ def test_a_store_that_reports_no_cpu_time_is_not_split_by_load():
 
 
 def keep(rig, loads):
-    """Keep loads by region, as if they had lasted."""
-    for after_ms in 0, *[BURST_MS // 3] * 3:
-        beat(rig, after_ms=after_ms)
-        for region_id, load in loads.items():
-            rig.view.loads.keep(region_id, load)
+    for region_id, load in loads.items():
+        rig.view.loads.keep(region_id, load)
 
 
 def placed_by_load():
     rig = cluster()
     test_merges.report(rig, 2)
-    keep(rig, {1: LoadRecord(0.8, 0)})
+    beat(rig, after_ms=10 * MINUTE_MS)
+    keep(rig, {1: Load(0.8, 0, 0.8)})
     return rig
 
 
@@ -370,12 +360,12 @@ def merges(rig):
     return bool(test_merges.planned(rig, 1) or test_merges.planned(rig, 2))
 
 
-def test_regions_merge_only_when_their_load_has_been_gone_for_days():
+def test_regions_merge_only_when_their_load_has_been_gone_for_five_minutes():
     rig = placed_by_load()
-    for load, is_merged in (0.8, False), (0.1, False), (0.1, True):
-        assert "not merged during a pause of up to 4 days" in why(rig)
-        for after_ms in KEPT_MS - MINUTE_MS, CONFIRMED_MS:
-            beat(rig, [replace(READS, load=load)], after_ms=after_ms)
+    for load, is_merged in (0.8, False), (0.4, False), (0.1, True):
+        assert "not merged until that has been gone for 5 minutes" in why(rig)
+        beat(rig, [replace(READS, load=load)], after_ms=KEPT_MS - BEAT_MS)
+        beat(rig, after_ms=REPORTED_MS)
         assert merges(rig) == is_merged
     beat(rig, [replace(READS, load=0.2)], after_ms=20 * MINUTE_MS)
     assert not merges(rig)
@@ -383,16 +373,14 @@ def test_regions_merge_only_when_their_load_has_been_gone_for_days():
 
 def test_removing_the_scheduler_lets_them_merge():
     rig = placed_by_load()
-    beat(rig, after_ms=10 * MINUTE_MS)
+    assert not merges(rig)
     rig.scheduling.schedulers.remove(BalanceHotRegion.name)
     assert merges(rig)
 
 
-def test_the_oldest_of_too_many_loads_is_forgotten():
+def test_a_small_kept_load_prevents_no_merge():
     rig = placed_by_load()
-    for region_id in range(10, 10 + 3 * KEPT_PER_STORE):
-        assert not merges(rig)
-        keep(rig, {region_id: LoadRecord(0.8, 0)})
+    keep(rig, {1: Load(0.03, 0, 0.05)})
     assert merges(rig)
 
 
@@ -434,7 +422,7 @@ def test_no_number_in_a_report_stops_pd(absurd):
         said = StoreStats(1, cpu=CpuLoad(*numbers[:3], 7, (region,), numbers[7]))
         rig = cluster(4)
         beat(rig, [READS])
-        beat(rig, [READS], after_ms=ALL_HEARD_MS)
+        beat(rig, [READS], after_ms=BEAT_MS)
         rig.stores.get(1).stats.cpu = stats_from_pb(stats_to_pb(said)).cpu
         assert why(rig)
         lasting(rig)

@@ -40,7 +40,8 @@ def test_one_region_spreads_over_all_stores(setup):
     assert len(model.regions) <= 2 * setup.stores
     assert is_spread_over_hosts(model)
     assert all(operator.cause for operator in model.core.scheduling.controller._ended)
-    assert all("was last split because store" in model.ask(Why(region_id=each)) for each in model.regions)
+    at_rest = (each for each in model.regions if not model.core.scheduling.view.is_busy(each))
+    assert all("was last split because store" in model.ask(Why(region_id=each)) for each in at_rest)
 
 
 @THOROUGH
@@ -87,7 +88,7 @@ def test_a_host_that_joins_during_a_pause_gets_data_and_the_load_stays_even():
     model = scenarios.ramp(replace(SIX, work="puts"))[0]
     before, model.demand, model.copied_mib = model.rate, 0, 0
     model.add_stores(3, Host(2))
-    model.serve(300)
+    model.serve(240)
     assert 0 < 0.9 * model.copied_mib <= model.sizes()[7] + model.sizes()[8]
     model.demand = float("inf")
     assert model.serve(9) >= 0.95 * before
@@ -123,17 +124,8 @@ def test_inserts_into_an_indexed_table_spread_only_for_callers_who_wait(callers,
 
 
 @THOROUGH
-def test_reads_leave_no_bounds_that_slow_transfers_unless_they_keep_returning():
-    model = Model(SIX.hosts)
-    model.start(WORKS["transfers"], 4)
-    alone = model.serve(9)
-    for is_merged in True, False:
-        model.start(WORKS["gets"])
-        model.serve(120)
-        assert model.rate >= 0.85 * model.even_rate()
-        model.start(WORKS["transfers"], 4)
-        model.serve(240)
-        assert (model.rate >= 0.95 * alone) == is_merged
+def test_an_import_that_recurs_leaves_no_bounds_that_slow_transfers():
+    assert scenarios.imports(Setup(layout(4, 1), "transfers", mib=20), rests_s=(450, 450))[1] >= 0.95
 
 
 def served(model, draw, callers, seconds, demand=float("inf")):
@@ -165,11 +157,17 @@ def test_a_steady_load_whose_commits_would_span_a_split_comes_to_rest(callers, i
     assert ("merge-region", "create") not in model.core.scheduling.controller.events
 
 
-@pytest.mark.nightly
-def test_a_daily_cycle_copies_nothing_from_its_second_day():
-    model, copied = scenarios.daily(replace(SIX, work="gets"), hour_s=45)
-    assert not copied
-    assert ("merge-region", "create") not in model.core.scheduling.controller.events
+@THOROUGH
+def test_puts_with_large_batches_are_split_on_three_unequal_stores():
+    model = Model([Host(1, speed=speed) for speed in (0.9, 1.15, 0.7)], 200)
+    alone = served(model, WORKS["puts"], 0, 3)
+    model.serve(60)
+    assert model.rate >= 1.2 * alone
+
+
+@THOROUGH
+def test_a_hot_region_spreads_although_a_distant_store_is_absent():
+    assert scenarios.absent(Setup(layout(12, 1)))[1] >= 6
 
 
 @THOROUGH
@@ -235,8 +233,10 @@ def test_pd_says_that_the_split_of_a_burst_is_undone():
     model = replace(SIX, work="gets").started()
     model.serve(9)
     model.demand = 0
-    assert "If that load ends soon, it is merged" in model.ask(Why(region_id=1))
-    model.serve(150)
+    assert "until that has been gone for 5 minutes" in model.ask(Why(region_id=1))
+    model.serve(290)
+    assert len(model.regions) > 1
+    model.serve(60)
     assert len(model.regions) == 1
     assert "the load for which it was split has ended" in model.core.scheduling.controller._ended[-1].cause
 

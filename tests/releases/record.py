@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import json
-import shutil
 import signal
 import subprocess
 import sys
@@ -15,12 +14,9 @@ from pathlib import Path
 import flaredb
 from flaredb.backup.storage import open_storage
 from flaredb.backup.windows import find_windows
-from flaredb.engine.rocks import open_rocks
 from flaredb.local.waiting import wait_until
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.restores import Restore
-from flaredb.pd.cluster.state import PdState
-from flaredb.pd_member.rows import ReplicatedRows
 from flaredb.recipes import Queue
 from flaredb.rpc.pd import PdClient
 from flaredb.status.pd_http import Pd
@@ -114,13 +110,6 @@ async def sets_barrier(address, name, ts):
         return await pd.update_service_safe_point(name, database.LASTING_S, ts) <= ts
     finally:
         await pd.close()
-
-
-def kept_loads(directory):
-    """The region id and the two shares of a core in each row of load of a stopped PD."""
-    with contextlib.closing(open_rocks(directory)) as engine:
-        loads = PdState(ReplicatedRows(engine, list)).loads()
-        return [[region_id, load.leading, load.following] for region_id, load in loads]
 
 
 def record_cluster(place):
@@ -226,7 +215,7 @@ def record_continuous_backup(directory):
 
 
 def record_placement(directory):
-    """PD's rows of regions that were placed by load, of an ended order, and of an order and a drain under way."""
+    """PD's rows after a split by load, of an ended order, and of an order and a drain under way."""
     with busy_cluster(directory, 4) as cluster:
         pd = Pd(cluster.plan.pd_address)
         region_id = asyncio.run(read_until_spread(cluster.plan.pd_address))[0]["id"]
@@ -250,8 +239,6 @@ def record_placement(directory):
         running = order("transfer-peer", from_store_id=source, to_store_id=target)
         pd.post("/machines/drain", {"name": f"machine-{source}"})
     facts = {"region": region_id, "ended": ended, "running": running, "drained": f"machine-{source}"}
-    facts["loads"] = kept_loads(shutil.copytree(directory / "cluster" / "pd", directory / "copy"))
-    assert facts["loads"]
     (directory / "cluster" / "facts.json").write_text(json.dumps(facts))
     pack(directory / "cluster", "-placement")
 

@@ -38,7 +38,6 @@ from tests.releases.record import (
     COMMITTED,
     RAW_ROWS,
     UNFINISHED_RESTORE,
-    kept_loads,
     run,
     serving,
     sets_barrier,
@@ -257,24 +256,18 @@ def test_what_killed_programs_of_a_release_left_is_understood(tmp_path, release)
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("release", WITH_PLACEMENT)
-def test_the_loads_orders_and_drains_of_a_release_are_kept(tmp_path, release):
+def test_the_orders_and_drains_of_a_release_are_kept(tmp_path, release):
+    """Up to 0.11, PD's data also has rows of loads, which are no longer read."""
     facts = json.loads((unpack(f"{release}-placement", tmp_path) / "facts.json").read_text())
     with Cluster(4, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         pd = Pd(cluster.url)
         assert pd.get(f"/orders/{facts['ended']}")["status"] == "SUCCESS"
         assert "hot" in str(pd.get("/operators/records"))
-        assert wait_until(lambda: "placed by load" in pd.get(f"/why/region/{facts['region']}")["why"], HANG_S)
         [machine] = [each for each in pd.get("/machines") if each["name"] == facts["drained"]]
         assert machine["state"] in ("draining", "drained")
         pd.post("/config", {"halt-scheduling": "false"})
         assert wait_until(lambda: pd.get(f"/orders/{facts['running']}")["status"] == "SUCCESS", HANG_S)
         assert dict(db.scan()) == {key: key for key in KEYS}
-
-
-@pytest.mark.parametrize("release", WITH_SAMPLES)
-def test_the_rows_of_load_of_a_release_are_read(tmp_path, release):
-    facts = json.loads((unpack(f"{release}-placement", tmp_path) / "facts.json").read_text())
-    assert kept_loads(tmp_path / "pd") == facts["loads"]
 
 
 @pytest.mark.thorough

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from flaredb.model.commands import Request, Scan
-from flaredb.model.cpu_load import CpuLoad
+from flaredb.model.cpu_load import PERIOD_MS, CpuLoad
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.settings import ScheduleConfig
 from flaredb.pd_member.config import GroupConfig
@@ -19,7 +19,6 @@ from flaredb.sim.workloads.workload import ClientKind, SimClient
 from flaredb.sim.world import MS, SECOND, World
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import RequestsReceived
-from flaredb.store.placement.load import PERIOD_MS
 
 ROUND_MS = 100
 SCANS_PER_CORE = 10
@@ -98,7 +97,7 @@ class Loaded:
 
 
 @pytest.fixture(autouse=True)
-def short_days(monkeypatch):
+def short_memory(monkeypatch):
     monkeypatch.setattr("flaredb.pd.cluster.region_loads.KEPT_MS", 60_000)
     monkeypatch.setattr("flaredb.server.store.cpu_meter.CpuMeter.start", lambda *_: None)
 
@@ -111,7 +110,7 @@ def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_long_after_th
     loaded.run(20, loaded.any_key, until=lambda: len(loaded.leading_stores()) == 4)
     assert len(loaded.leading_stores()) == 4
     assert loaded.run(5, loaded.any_key) > 2 * alone
-    loaded.run(70, loaded.any_key)  # or it would be a burst
+    loaded.run(70, loaded.any_key)
     loaded.run(40)
     assert len(loaded.leading_stores()) == 4
     loaded.run(90, until=lambda: [peer.region.end_key for _, peer in loaded.leaders()] == [b""])

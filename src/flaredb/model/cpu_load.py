@@ -7,8 +7,8 @@ from enum import IntEnum
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 
-WINDOW_MS = 6_000
-"""A report covers about this time."""
+PERIOD_MS, WINDOW_MS = 1_500, 6_000
+"""A store measures its load in periods, and a report covers the last ones. A busy store reports after each."""
 
 FULL_SHARE = 0.8
 """A store is saturated if it takes this share of the CPU time that it can get."""
@@ -18,6 +18,10 @@ BUSY_SHARE = 0.5
 
 SATURATED_LOAD_MIN = 0.2
 """A store with less than this share of its core is not what fills its machine."""
+
+SPANNING_COST = 3.0
+"""A store says what one bound adds, by requests with keys on both sides. The splits that follow, and the locks of a
+second phase, make that so many times as much. Afterwards, the added work is so many times the secondary share."""
 
 
 class Obstacle(IntEnum):
@@ -66,7 +70,7 @@ class RegionLoad:
 
     obstacle: Obstacle = Obstacle.NONE
     secondary_share: float = 0.0
-    """The share of prewrites and checks for commits that another region decides."""
+    """The share of prewrites and checks for commits that another region decides, and of what wide reads add."""
 
     replica_read_share: float = 0.0
     """The share of reads that clients spread over all replicas. Each follower has as many, so a transfer moves none."""

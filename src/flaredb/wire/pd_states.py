@@ -211,52 +211,6 @@ class ScheduleRecord(msgspec.Struct, array_like=True, frozen=True):
     """False in records of older versions: ``settings`` has only what was changed while PD ran."""
 
 
-class LoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The shares of a core that a region takes at its leader, and at each follower."""
-
-    leading: float
-    following: float
-
-
-LoadOrigin = tuple[int, int] | None
-"""The region from which one was split by load, and when, in unix milliseconds."""
-
-
-class KeptLoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The load of a region that was placed by it. Records of 0.7 to 0.9 have only the first two fields."""
-
-    leading: float
-    following: float
-    since_ms: int = 0
-    had_ms: int = 0
-    """When the region was placed, and when it last had the load, in unix milliseconds; 0: unknown."""
-
-    patience_ms: int = 0
-    """Only records of 0.10 have it."""
-
-    needs_bounds: bool = False
-    origin: LoadOrigin = None
-
-
-class GivenUpLoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """A range whose load PD no longer keeps. Times are unix milliseconds."""
-
-    start_key: bytes
-    end_key: bytes
-    had_ms: int
-    given_up_ms: int
-    origin: LoadOrigin = None
-    returned_ms: int = 0
-    """Only records of 0.10 have it."""
-
-
-class PeakLoadRecord(msgspec.Struct, array_like=True, frozen=True):
-    """The highest load of all stores together, and the unix millisecond when they last neared it."""
-
-    cores: float
-    had_ms: int
-
-
 class MoveRecord(msgspec.Struct, array_like=True, frozen=True):
     """What an operator that copies a region is to achieve."""
 

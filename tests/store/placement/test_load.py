@@ -227,49 +227,61 @@ def test_work_as_a_follower_is_not_charged_to_the_regions_that_a_store_leads():
     assert node.store.load.report().regions[0].load == pytest.approx(0.95 / 5, rel=0.2)
 
 
-def test_a_store_samples_what_it_takes_and_says_once_that_it_is_saturated():
+def test_a_store_samples_what_it_takes():
     cluster = Cluster([WHOLE])
     node = cluster.await_leader(1)
     load = node.store.load
     assert load.report() is None
-    assert [load.end_period(FULL) for _ in range(3)] == [True, False, False]
+    for _ in range(3):
+        load.end_period(FULL)
     scans = [Scan(0, key(number * 7 % 100), b"", 256) for number in range(200)]
     cluster.step_node(node, [RequestsReceived([cluster.request(node, WHOLE, scan) for scan in scans])])
     load.end_period(FULL)
     assert key(35) < best(load.report()).key < key(65)
 
 
-def test_a_store_reports_early_only_when_its_load_or_its_regions_have_changed():
-    cluster = Cluster([WHOLE])
-    node = cluster.await_leader(1)
-    load = node.store.load
-
-    def early_reports(cpu, gets, periods=16):
-        for period in range(1, periods + 1):
-            load.sampler.offer([Request(None, Get(0, key(at)), 1, 1, 11, 1) for at in range(gets)], 0)
-            if load.end_period(cpu):
-                yield period, load.report().is_saturated
-
-    assert not list(early_reports(CpuLoad(0.05, 3, 1, 7), 5))
-    rising = [(1, False), (2, False), (3, False), (4, True)]
-    assert list(early_reports(FULL, 200)) == rising + [(period, True) for period in range(8, 14)]
-    assert not list(early_reports(FULL, 200, 40))
-    peer = node.store.peers[1]
-    load._versions[1] = peer.region.epoch.version - 1  # as before a split
-    assert list(early_reports(FULL, 200)) == [(period, True) for period in range(5, 11)]
-    assert list(early_reports(CpuLoad(0.6, 3, 1, 7), 20)) == [(1, False)], "the window ends with the load"
-
-
-def test_a_store_that_stays_fully_busy_reports_early_that_its_batches_have_grown():
+def test_a_store_reports_every_period_while_it_is_busy_and_once_afterwards():
     load = Cluster([WHOLE]).await_leader(1).store.load
 
-    def is_reported(steps, gets):
-        load.count_steps(steps)
-        load.sampler.offer([Request(None, Get(0, b"k"), 1, 1, 11, 1)] * gets, 0)
-        return load.end_period(FULL)
+    def reports(share):
+        return [load.end_period(CpuLoad(share, 3, 1, 7)) for _ in range(8)]
 
-    assert not any([is_reported(1_000, 1_000) for _ in range(20)][-5:])
-    assert is_reported(100, 20_000)
+    assert not any(reports(0.4))
+    assert all(reports(0.95))
+    assert reports(0.2) == [True] * 3 + [False] * 5
+    assert not load.report().is_busy
+
+
+@pytest.mark.parametrize(
+    ("keys_of", "spans"),
+    [
+        pytest.param(lambda rng: [rng.randrange(1_000)], False, id="one key"),
+        pytest.param(lambda rng: range(first := 10 * rng.randrange(100), first + 8), False, id="neighbours"),
+        pytest.param(lambda rng: rng.sample(range(1_000), 3), True, id="any keys"),
+    ],
+)
+def test_reads_of_keys_all_over_a_region_count_as_spanning_its_bounds(keys_of, spans):
+    (load,) = report(lambda rng: BatchGet(0, [key(at) for at in keys_of(rng)]), batches=10).regions
+    assert (load.secondary_share > 0.01) == spans
+
+
+def test_a_steady_load_gets_one_search_for_cuts_in_each_window_and_a_changed_one_gets_more(monkeypatch):
+    load, searches = Cluster([WHOLE]).await_leader(1).store.load, []
+    monkeypatch.setattr(
+        "flaredb.store.placement.load.find_cuts", lambda *given: searches.append(1) or find_cuts(*given)
+    )
+
+    def searches_in(periods, gets):
+        searches.clear()
+        for _ in range(periods):
+            load.sampler.offer([Request(None, Get(0, key(at * 37 % 100)), 1, 1, 11, 1) for at in range(gets)], 0)
+            load.end_period(FULL)
+            load.report()
+        return len(searches)
+
+    searches_in(2 * PERIODS, 4_000)
+    assert searches_in(2 * PERIODS, 4_000) == 2
+    assert searches_in(PERIODS, 12_000) == PERIODS
 
 
 def test_samples_are_bounded_and_stand_for_all_requests():
@@ -301,7 +313,7 @@ def test_only_a_busy_store_reports_regions_with_little_load(cpu, count):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("steps", "at_once", "share"), [(1_500, 1, 0.86), (30, 50, 0.02), (150, 0, 0.1)])
+@pytest.mark.parametrize(("steps", "at_once", "share"), [(1_500, 1, 0.86), (30, 200, 0.03), (30, 0, 0.08)])
 def test_small_batches_show_as_the_fixed_cost_of_steps_and_long_steps_do_not(steps, at_once, share):
     cluster = Cluster([WHOLE])
     node = cluster.await_leader(1)

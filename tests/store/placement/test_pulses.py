@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from flaredb.model.commands import Get, Request
-from flaredb.model.cpu_load import WINDOW_MS, CpuLoad
-from flaredb.store.placement.load import PERIOD_MS, LoadWindow
+from flaredb.model.cpu_load import PERIOD_MS, WINDOW_MS, CpuLoad
+from flaredb.store.placement.load import LoadWindow
 
 PERIOD_S = PERIOD_MS / 1000
 REQUEST = Request(None, Get(0, b"k"), 1, 1, 11, 1)

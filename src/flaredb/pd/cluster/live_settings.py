@@ -19,7 +19,6 @@ from flaredb.model.region import PeerRole, Region
 from flaredb.model.units import format_duration
 from flaredb.pd.cluster.kept_bounds import KeptBounds
 from flaredb.pd.cluster.moves import Moves
-from flaredb.pd.cluster.region_loads import RegionLoads
 from flaredb.pd.cluster.settings import DEFAULT_LABELS, ReplicationConfig, ScheduleConfig, parsed, shown
 from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
 from flaredb.wire.pd_states import ClusterRecord, ScheduleRecord
@@ -64,7 +63,6 @@ class LiveSettings:
         self._forgotten = dict.fromkeys(record.buried_stores)
         self.kept_bounds = KeptBounds(state)
         self.moves = Moves(state)
-        self.loads = RegionLoads(state)
         if not record.is_complete:
             self._save()
 
@@ -148,9 +146,8 @@ class LiveSettings:
         self._save()
 
     def copy_to_pieces(self, region: Region, pieces: Sequence[SplitIds]) -> None:
-        """Pass a region's move, kept load and kept learners on to the regions that a split is about to make."""
+        """Pass a region's move and kept learners on to the regions that a split is about to make."""
         self.moves.copy_to_pieces(region, pieces)
-        self.loads.divide(region.id, [piece.region_id for piece in pieces])
         places = [at for at, peer in enumerate(region.peers) if self.is_kept_learner(peer.id)]
         kept = [piece.peer_ids[at] for piece in pieces for at in places if region.peers[at].role == PeerRole.LEARNER]
         if kept and len(self._kept_learners) + len(kept) <= KEPT_LEARNERS_MAX:

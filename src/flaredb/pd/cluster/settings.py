@@ -107,8 +107,9 @@ class ScheduleConfig(Section, frozen=True, kw_only=True):
     """Maximum number of concurrent merges; 0: none."""
 
     split_merge_interval_ms: DurationMs = 2 * 60_000
-    """A region is not merged for this long after it was split, or after PD's start. A split by load may be undone
-    sooner, unless this is raised. PD: 1h."""
+    """A region is not merged for this long after it was split. A split by load may be undone sooner, unless this is
+    raised. A new leader of PD also waits for this long, and for at least five minutes unless this is lowered. PD:
+    1h."""
 
     low_space_ratio: Share = 0.8
     """A store whose disk is fuller than this gets no new replicas. Once a quarter of the remaining space is used as

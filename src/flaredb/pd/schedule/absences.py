@@ -1,18 +1,15 @@
-"""The stores for which PD waits before it copies anything for load: those that are away, or have just been.
+"""The stores whose regions PD does not copy for load: those that are away, or have just been.
 
-A store that restarts leaves the load uneven for minutes, and in a rolling restart the next store follows.
+A store that restarts leaves the load uneven for minutes, and in a rolling restart the next store follows. So PD
+remembers an absence for as long as a load. It waits no more than twice as long for a store that stays away, or that
+keeps failing.
 """
 
 from __future__ import annotations
 
 from flaredb.model.cluster import StoreStats
 from flaredb.model.ids import StoreId
-
-AWAITED_MS_MAX = 10 * 60_000
-"""PD waits no longer for a store that stays away, or that keeps failing."""
-
-RESTART_MS = 5 * 60_000
-"""Within this time after a store's return, it has its leaders again, and a rolling restart goes on."""
+from flaredb.pd.cluster.region_loads import KEPT_MS
 
 
 class Absences:
@@ -25,7 +22,7 @@ class Absences:
         self._suspects: set[StoreId] = set()
 
     def suspect(self, store_id: StoreId) -> None:
-        """Take a store that has lost a leader, or whose heartbeat is late. PD waits until it hears more."""
+        """Take a store that has lost a leader. PD waits until it hears more."""
         self._suspects.add(store_id)
 
     def note_heartbeat(self, stats: StoreStats, now_ms: int) -> None:
@@ -39,7 +36,7 @@ class Absences:
     def note_away(self, store_id: StoreId, since_ms: int, now_ms: int) -> None:
         """Take a store that is away, or has been until now."""
         first_ms, last_ms = self._away_ms.get(store_id, (since_ms, now_ms))
-        self._away_ms[store_id] = first_ms if now_ms - last_ms < RESTART_MS else since_ms, now_ms
+        self._away_ms[store_id] = first_ms if now_ms - last_ms < KEPT_MS else since_ms, now_ms
         self._suspects.discard(store_id)
 
     def forget(self, store_id: StoreId) -> None:
@@ -53,5 +50,5 @@ class Absences:
 
     def awaited(self, now_ms: int) -> set[StoreId]:
         """The stores for which copies wait."""
-        ends_ms = {at: min(first + AWAITED_MS_MAX, last + RESTART_MS) for at, (first, last) in self._away_ms.items()}
+        ends_ms = {at: min(first + 2 * KEPT_MS, last + KEPT_MS) for at, (first, last) in self._away_ms.items()}
         return self._suspects | {at for at, end_ms in ends_ms.items() if now_ms < end_ms}

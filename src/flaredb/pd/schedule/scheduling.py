@@ -23,13 +23,12 @@ from flaredb.pd.schedule.checkers.learner import why_replan
 from flaredb.pd.schedule.controller import OperatorController
 from flaredb.pd.schedule.filters import is_slow
 from flaredb.pd.schedule.leader_placer import LeaderPlacer
-from flaredb.pd.schedule.load.undoing import review_splits
+from flaredb.pd.schedule.load.spanning import review_slowed
 from flaredb.pd.schedule.operator import Kind, Operator
 from flaredb.pd.schedule.outcomes import Outcomes
 from flaredb.pd.schedule.partitions import Partitions
 from flaredb.pd.schedule.patrol import Patrol
 from flaredb.pd.schedule.scatter import Scatterer
-from flaredb.pd.schedule.schedulers.balance_hot_region import ALL_HEARD_MS
 from flaredb.pd.schedule.schedulers.registry import Schedulers
 from flaredb.pd.schedule.space import review_disks
 from flaredb.pd.schedule.splitter import Splitter
@@ -118,7 +117,7 @@ class Scheduling:
     def start_step(self, now_ms: int, wall_ms: int) -> None:
         """Set the time for everything that happens in this step."""
         self.view.start_step(now_ms)
-        self.view.loads.advance(now_ms, wall_ms)
+        self.view.loads.advance(now_ms, has_regions=len(self.view.regions) > 0)
         self._wall_ms = wall_ms
         self.controller.start_step(now_ms, wall_ms)
 
@@ -152,7 +151,8 @@ class Scheduling:
     def on_store(self, stats: StoreStats) -> None:
         """Handle a store's heartbeat."""
         view = self.view
-        view.loads.report(stats.cpu, len(view.stores.up_ids()))
+        if stats.cpu is not None:
+            view.loads.report(stats.cpu)
         if stats.cpu is None or not stats.cpu.is_saturated or not stats.cpu.regions:
             self._saturated.discard(stats.store_id)
         elif stats.store_id not in self._saturated:
@@ -174,11 +174,7 @@ class Scheduling:
                 view.absences.forget(at)
             elif not view.stores.may_be_alive(store, view.now_ms):
                 view.absences.note_away(at, view.now_ms - silence_ms, view.now_ms)
-            elif silence_ms > ALL_HEARD_MS:
-                view.absences.suspect(at)
-        cpus = filter(None, (view.cpu(store.meta.id) for store in view.stores))
-        view.loads.note_work(sum(cpu.load * (1 - cpu.step_share) for cpu in cpus))
-        if review_splits(view, elapsed_ms) | view.loads.give_up_gone(view.regions):
+        if view.loads.forget_old() | review_slowed(view, elapsed_ms):
             self.patrol.wake()
 
     def on_settings(self) -> None:

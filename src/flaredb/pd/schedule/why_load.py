@@ -11,7 +11,6 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.checkers.merge import merge_limits
 from flaredb.pd.schedule.load.parts import LoadedRegion, move_refusal
 from flaredb.pd.schedule.load.plan import LoadPlan
-from flaredb.pd.schedule.load.undoing import is_provisional
 from flaredb.pd.schedule.load.usages import UNEVEN
 from flaredb.pd.schedule.view import View
 
@@ -34,12 +33,9 @@ def size_sentences(view: View, record: RegionRecord) -> str:
     bytes_max, keys_max = merge_limits(view, record)
     if not bytes_max:
         return f"{text}. Merges are off."
-    if is_provisional(view, record):
-        return f"{text}. It was just placed by load. If that load ends soon, it is merged again."
     if view.loads.is_kept(record.region.id):
-        days = KEPT_MS // 86_400_000
-        text += f". It was placed by load, so it is not merged during a pause of up to {days} days"
-        return f"{text}, unless other work pays for its bounds."
+        text += f". It was placed by load, so it is not merged until that has been gone for {KEPT_MS // 60_000} minutes"
+        return f"{text}, unless other work spans its bounds."
     return f"{text}. Regions of up to {_mib(bytes_max)} and {keys_max:,} keys may merge."
 
 
@@ -61,8 +57,10 @@ def load_sentences(view: View, record: RegionRecord, *, is_scheduled: bool) -> s
     region = next((each for each in plan.regions if each.record is record), None)
     if region is None:
         return text
-    if plan.awaited:
-        text += f" Copies for load wait for store {min(plan.awaited)}, which is away or has just returned."
+    if awaited := plan.awaited.intersection(region.place.stores):
+        text += f" Its copies for load wait for store {min(awaited)}, which is away or has just returned."
+    if plan.lacks_replica(region):
+        text += " While a replica is absent, it could not be merged again, so it is split only if the load lasts."
     if reason := _split_refusal(view, plan, region):
         return f"{text} The region is not split: {reason}."
     if not is_scheduled:

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
-from flaredb.model.cpu_load import CpuLoad
+from flaredb.model.cpu_load import PERIOD_MS, CpuLoad
 from flaredb.rpc.this_process import machine_id
 from flaredb.server.cgroups import cgroup_directories, read_text
-from flaredb.store.placement.load import PERIOD_MS, LoadWindow
+from flaredb.store.placement.load import LoadWindow
 
 _UNREADABLE = (OSError, ValueError, LookupError)
 

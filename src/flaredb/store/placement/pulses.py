@@ -17,17 +17,11 @@ from flaredb.store.placement.samples import Sample
 PAUSE_PERIODS_MAX = 16
 """A load that has been gone for so many periods has ended, however long it has lasted."""
 
-RECENT_PERIODS = 3 * PAUSE_PERIODS_MAX
-"""They hold two of the longest pauses, each with the pulse before it."""
-
 ENDED_FACTOR = 3
 """If a busy store's work falls by this factor, its load has ended or pauses, even if small batches keep it busy."""
 
 PAUSED_SHARE = 0.7
 """A period with less than this share of a pulse's CPU time has a pause in it."""
-
-CHANGE_MIN = 0.1
-"""A share of the core that is well above the noise of a steady load."""
 
 
 class Period(NamedTuple):
@@ -62,7 +56,7 @@ def without_pauses(recent: Sequence[Period]) -> list[int]:
     the present pause is longer than the former ones.
     """
     top = max(recent[-PAUSE_PERIODS_MAX:], key=lambda each: each.rate)
-    least = min(PAUSED_SHARE * top.cpu.load, top.cpu.load - CHANGE_MIN * top.cpu.core)
+    least = PAUSED_SHARE * top.cpu.load
     if least <= 0 or not top.rate:
         return []
     filled: list[int] = []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import accumulate
@@ -22,8 +23,6 @@ SAMPLES_MAX = 256
 
 SHOWN_KEY_BYTES_MAX = 128
 """Longer keys are cut for the console."""
-
-_NEVER = 1 << 62
 
 
 class Sample(NamedTuple):
@@ -63,7 +62,7 @@ class Sampler:
         self._rng, self._thinning_rng = Random(0), Random(0)
         self._samples: list[Sample] = []
         self._stride = 1
-        self._skip = _NEVER
+        self._skip = sys.maxsize
 
     def offer(self, requests: Sequence[Request], waiting: int) -> None:
         """See requests that have arrived together while ``waiting`` others wait."""

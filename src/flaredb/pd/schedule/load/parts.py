@@ -7,12 +7,12 @@ from dataclasses import field
 
 from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_SPLITS
-from flaredb.model.cpu_load import BUSY_SHARE, Cut, Obstacle, RegionLoad
+from flaredb.model.cpu_load import BUSY_SHARE, SPANNING_COST, Cut, Obstacle, RegionLoad
 from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_loads import FOLLOWER_SHARE
 from flaredb.pd.cluster.region_tree import RegionRecord
-from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES, SPANNING_COST
+from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES
 from flaredb.pd.schedule.load.usages import LEVEL, LOAD_MIN, UNEVEN, Usages, Work
 from flaredb.pd.schedule.view import View, voter_stores
 
@@ -26,9 +26,6 @@ BATCHED_STEP_SHARE = 0.25
 LEFT_OVER_WORK = 0.25
 """A store with less work, apart from its steps, is busy only with a few callers. A load that was worth a split keeps
 more on each of three stores."""
-
-READ_ONLY_WRITES_MAX = 0.1
-"""With no larger share of writes, a hot key counts as one that is only read."""
 
 _OBSTACLES = {
     Obstacle.NONE: "it has too small a share of its store's load",
@@ -98,6 +95,10 @@ class LoadedRegion:
 
     parts: list[Part] = field(default_factory=list)
 
+    def leave_whole(self) -> None:
+        """Make it one part, in its present place."""
+        self.parts, self.factor = [Part(self, self.record.region.start_key, 0.0, 1.0, self.place)], 1.0
+
     def split_factor(self, cut: Cut) -> float:
         """The factor by which a split there multiplies its work."""
         return min(self.batch_factor * (1 + SPANNING_COST * cut.added), FACTOR_MAX)
@@ -165,7 +166,7 @@ def loaded_regions(view: View, usages: Usages) -> list[LoadedRegion]:
         measured = [min(shares[at], FOLLOWER_SHARE) for at in region.place.followers if at in shares]
         region.following *= sum(measured) / len(measured) if measured else FOLLOWER_SHARE
         region.following += region.leading * region.load.replica_read_share
-        region.parts = [Part(region, region.record.region.start_key, 0.0, 1.0, region.place)]
+        region.leave_whole()
     return regions
 
 
@@ -180,35 +181,33 @@ def is_ready(view: View, record: RegionRecord) -> bool:
     )
 
 
-def rests(view: View, region: LoadedRegion) -> str:
-    """Why the region keeps its place if small batches alone keep its stores busy; "" if it need not."""
-    cpus = filter(None, map(view.cpu, region.place.stores if region.following else (region.place.leader,)))
-    loads, region_id = view.loads, region.record.region.id
-    work = max((cpu.share * (1 - cpu.step_share) for cpu in cpus), default=0.0)
-    if work < BUSY_SHARE and loads.awaits_peak(region_id):
-        return "it was placed for a higher load, and its store could serve twice as much in larger batches"
-    is_left_over = work < (LEFT_OVER_WORK if region_id in loads.costly else BUSY_SHARE)
-    if is_left_over and region_id in view.spare and loads.origin(region_id):
-        return "it was split for a load that has ended, and one store can serve its present work"
-    return ""
+def _is_left_over(view: View, region: LoadedRegion) -> bool:
+    """True for a slowed part whose stores are busy only with small batches. A copy would delay its merge."""
+    bounds, loads = region.record.region, view.loads
+    cpus = filter(None, map(view.cpu, region.place.stores))
+    return (
+        bounds.id in loads.slowed
+        and (bounds.start_key in loads.bounds or bounds.end_key in loads.bounds)
+        and all(cpu.share * (1 - cpu.step_share) < BUSY_SHARE for cpu in cpus)
+    )
 
 
 def move_refusal(view: View, region: LoadedRegion) -> str:
     """Why a plan must leave the region as it is; "" if it need not."""
     if region.load.obstacle in (Obstacle.SERIAL, Obstacle.UPKEEP):
         return _OBSTACLES[region.load.obstacle]
-    if reason := rests(view, region):
-        return reason
+    if _is_left_over(view, region):
+        return "it was split for a load that has ended, and one store can serve its present work"
     return "" if is_ready(view, region.record) else "its replicas are being changed, lag or are down"
 
 
 def _obstacle(load: RegionLoad) -> str:
     text = _OBSTACLES[load.obstacle]
-    if load.obstacle is not Obstacle.ONE_KEY or load.write_share > READ_ONLY_WRITES_MAX:
+    if load.obstacle is not Obstacle.ONE_KEY or load.write_share > 0.5:
         return text
     if load.replica_read_share > 0.5:
         return f"{text}, which all its replicas serve already"
-    return f"{text}, and only read it: with flaredb.open(..., replica_read=True), its followers serve them too"
+    return f"{text}, and mostly read it: with flaredb.open(..., replica_read=True), its followers serve them too"
 
 
 def worthwhile_cuts(view: View, region: LoadedRegion, gain: float) -> tuple[list[Cut], str]:

@@ -16,6 +16,9 @@ from flaredb.pd.schedule.placement import leader_score
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.view import View, roles
 
+BUSY_INTERVAL_MS = 100
+"""A scheduler that has work runs again after this time."""
+
 TRIES = 10
 """Maximum number of a store's regions to try in one run."""
 

@@ -11,14 +11,13 @@ from flaredb.pd.cluster.schedule_messages import SchedulerView
 from flaredb.pd.schedule.schedulers.balance_hot_region import BalanceHotRegion
 from flaredb.pd.schedule.schedulers.balance_leader import BalanceLeader
 from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
-from flaredb.pd.schedule.schedulers.base import Scheduler
+from flaredb.pd.schedule.schedulers.base import BUSY_INTERVAL_MS, Scheduler
 from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
 
 BALANCE = {kind.name: kind for kind in (BalanceHotRegion, BalanceLeader, BalanceRegion)}
 KNOWN = (*BALANCE, EvictLeader.name)
 DEFAULT: dict[str, list[int]] = {name: [] for name in BALANCE}
-BUSY_INTERVAL_MS = 100
 IDLE_INTERVAL_MS = 5_000
 RESUME_MS = 5
 _BACKOFF = 2
@@ -48,6 +47,8 @@ class Schedulers:
         for name, stores in sorted((DEFAULT if recorded is None else recorded).items()):
             if name in KNOWN:
                 self._entries[name] = _Entry(_make(name, [StoreId(store_id) for store_id in stores]))
+        if BalanceHotRegion.name not in self._entries:
+            view.loads.forget_all()
 
     @property
     def evicted(self) -> frozenset[StoreId]:
