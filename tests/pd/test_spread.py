@@ -158,6 +158,17 @@ def test_a_steady_load_whose_commits_would_span_a_split_comes_to_rest(callers, i
 
 
 @THOROUGH
+@pytest.mark.parametrize(("share", "callers"), [(0.3, 32), (0.2, 16)])
+def test_followers_that_steps_saturate_are_not_moved_again_and_again(share, callers):
+    model = Model(SIX.hosts, 200)
+    model.replica_read = True
+    served(model, lambda rng: WORKS["transfers" if rng.random() < share else "gets"](rng), callers, 45)
+    model.copied_mib = 0
+    model.serve(90)
+    assert not model.copied_mib
+
+
+@THOROUGH
 def test_puts_with_large_batches_are_split_on_three_unequal_stores():
     model = Model([Host(1, speed=speed) for speed in (0.9, 1.15, 0.7)], 200)
     alone = served(model, WORKS["puts"], 0, 3)
