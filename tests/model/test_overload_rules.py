@@ -11,29 +11,36 @@ def taken(line, count, now_ms=0):
     return [line.take_next(now_ms).item for _ in range(count)]
 
 
-@pytest.mark.parametrize(("cancelled", "target_ms"), [(4, ROUND_MS_MAX), (6, ROUND_MS_MIN)])
-def test_cancellations_count_only_beyond_one_in_twenty(cancelled, target_ms):
+@pytest.mark.parametrize(("lost", "target_ms"), [(4, ROUND_MS_MAX), (6, ROUND_MS_MIN)])
+def test_losses_count_only_beyond_one_in_twenty(lost, target_ms):
     throttle = Throttle()
     for _ in range(500):
-        throttle.note_losses(cancelled, 0, 100)
+        throttle.note_losses(lost, 100)
         throttle.note_admitted(100, 0, 100)
     assert throttle.target_ms == pytest.approx(target_ms, rel=0.15)
 
 
 @pytest.mark.parametrize(("refused", "target_ms"), [(0, ROUND_MS_MAX), (20, ROUND_MS_FLOOD)])
-def test_a_missed_deadline_lowers_the_target_and_it_recovers_unless_a_flood_lasts(refused, target_ms):
+def test_the_target_recovers_unless_a_flood_lasts(refused, target_ms):
     throttle = Throttle()
-    throttle.note_losses(0, 1, 100)
+    throttle.note_losses(1_000, 100)
     assert (throttle.target_ms, throttle.is_at_rest) == (ROUND_MS_MIN, False)
     for _ in range(500):
         throttle.note_admitted(10, refused, 100)
     assert throttle.target_ms == pytest.approx(target_ms, rel=0.02)
 
 
+def test_the_target_recovers_while_the_loop_keeps_up():
+    throttle = Throttle()
+    throttle.note_losses(1_000, 100)
+    throttle.note_calm(3_000)
+    assert throttle.is_at_rest
+
+
 @pytest.mark.parametrize(("fullness", "calls"), [(0, 20), (1, 10), (9, 1.25)])
 def test_calls_begin_at_the_rate_of_their_whole_cost_times_a_gain(fullness, calls):
     throttle = Throttle()
-    throttle.note_losses(0, 1, 100)
+    throttle.note_losses(1_000, 100)
     for _ in range(100):
         throttle.credit = 0
         throttle.earn(100, 100, 10, fullness, 100)

@@ -32,6 +32,7 @@ TESTDATA = Path(__file__).parent / "testdata"
 GENERATED_DIR = Path(flaredb.wire.pb.__path__[0])
 
 SCALARS = {
+    FieldDescriptor.TYPE_FIXED64: "fixed64",
     FieldDescriptor.TYPE_DOUBLE: "double",
     FieldDescriptor.TYPE_INT64: "int64",
     FieldDescriptor.TYPE_UINT64: "uint64",

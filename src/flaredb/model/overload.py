@@ -10,11 +10,11 @@ from bisect import bisect_left, insort
 from operator import attrgetter
 from typing import NamedTuple
 
-ROUND_MS_MIN, ROUND_MS_FLOOD, ROUND_MS_MAX = 30, 60, 300
+ROUND_MS_MIN, ROUND_MS_FLOOD, ROUND_MS_MAX = 30, 60, 200
 """Targets for a round of an event loop. Shorter ones batch too little, and longer ones would cause elections."""
 
 GROWTH, SHRINKAGE = 0.1, 2
-"""The places that each admitted call adds to a round, and that each cancelled one takes."""
+"""The places that each admitted call adds to a round, and that each lost one takes. One in twenty may be lost."""
 
 MEMORY_MS = 1_000
 """Costs are averages over this time."""
@@ -42,19 +42,20 @@ class Throttle:
         self._calls = self._busy_ms = 0.0
         """Within MEMORY_MS: the calls that have begun, and the time that the loop has spent on admitted calls."""
 
-    def note_losses(self, cancelled: int, missed: int, places: float) -> None:
-        """Lower the target, at which a round has so many places. ``missed``: calls that have passed their deadline.
+    def note_losses(self, calls: float, places: float) -> None:
+        """Lower the target, at which a round has so many places, because the work of so many calls was in vain."""
+        self._scale(-SHRINKAGE * calls / places)
 
-        Callers also cancel for reasons of their own, so those count only beyond one in twenty.
-        """
-        self._scale(-math.inf if missed else -SHRINKAGE * cancelled / places)
+    def note_calm(self, passed_ms: float) -> None:
+        """Raise the target, because the loop has kept up for so long."""
+        self._scale(passed_ms / MEMORY_MS)
 
     def note_admitted(self, admitted: int, refused: int, places: float) -> None:
         """Raise the target again. While more calls are refused than admitted, it stops at ROUND_MS_FLOOD."""
         self._scale(GROWTH * (admitted - refused * (self.target_ms > ROUND_MS_FLOOD and not self.is_at_rest)) / places)
 
     def _scale(self, exponent: float) -> None:
-        self.target_ms = min(max(self.target_ms * math.exp(min(exponent, 1)), ROUND_MS_MIN), ROUND_MS_MAX)
+        self.target_ms = min(max(self.target_ms * math.exp(min(exponent, 10)), ROUND_MS_MIN), ROUND_MS_MAX)
         self.is_at_rest = self.target_ms == ROUND_MS_MAX
 
     def earn(self, passed_ms: float, busy_ms: float, calls: int, fullness: float, places: float) -> None:

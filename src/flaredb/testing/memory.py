@@ -31,7 +31,6 @@ from flaredb.client.core.steps import (
     Together,
     Wait,
 )
-from flaredb.client.core.tickets import Ticket
 from flaredb.client.options import client_options
 from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.raw.sync_client import MappingCalls
@@ -187,8 +186,6 @@ class MemoryStore:
                 return stop.value
             if isinstance(step, Wait):
                 outcome = yield step.duration_ms
-            elif isinstance(step, Ticket):
-                outcome = None
             elif isinstance(step, Together):
                 outcome = []
                 for part in step.plans:

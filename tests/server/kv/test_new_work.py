@@ -12,7 +12,16 @@ from flaredb.server.kv.pace import BURST, LONG_READS, STALL_MS, Pace
 from flaredb.txn.commands import KvGet, KvScan, PessimisticLock, PessimisticRollback
 from flaredb.wire.client_frames import entry
 from flaredb.wire.lazy_context import BatchCommandsRequest
-from flaredb.wire.load_notes import Load, client_note, mark, read_mark, split_client_note, split_store_note, store_note
+from flaredb.wire.load_notes import (
+    Load,
+    Reason,
+    client_note,
+    mark,
+    read_mark,
+    split_client_note,
+    split_store_note,
+    store_note,
+)
 from tests.wire.formats import read_kept
 
 GET, SCAN = TxnRead(KvGet(b"k", 1)), TxnRead(KvScan(start_key=b"", end_key=b"", limit=1 << 20, version=1))
@@ -22,23 +31,26 @@ def field_of(*times):
     return BatchCommandsRequest.FromString(entry(mark(*times) + b"\x0a", b"")).requests[0].new_work
 
 
+def request_of(stream, number, command, mark):
+    return SimpleNamespace(token=(stream, (number,)), command=command, footprint=None, mark=mark)
+
+
 class Rig:
     """A queue with one stream."""
 
     def __init__(self, has_lost_a_call=True):
         self.passed, self.refused, self.counted = [], [], []
         self.work = NewWork(lambda item: self._pass(item.requests), self.counted.append)
-        self.work._pace.throttle.note_losses(0, has_lost_a_call, 1)
+        self.work._pace.throttle.note_losses(100 * has_lost_a_call, 1)
+        self.work._pace.delay_ms = 32 * has_lost_a_call
 
     def _pass(self, requests):
         self.passed += [each.token[1][0] for each in requests]
 
     def take(self, begun=(), new=(), command=GET, left_ms=600_000, is_single=True):
-        def request(number):
-            return SimpleNamespace(token=(self, (number,)), command=command, footprint=None)
-
-        marked = [(request(number), field_of(left_ms, 1, is_single)) for number in new]
-        self._pass(self.work.take(self, list(map(request, begun)), marked, True))
+        marks = dict.fromkeys(begun, 0) | dict.fromkeys(new, field_of(left_ms, 1, is_single))
+        requests = [request_of(self, number, command, mark) for number, mark in marks.items()]
+        self._pass(self.work.take(self, requests, True))
 
     async def drain(self):
         while self.work.waiting:
@@ -68,7 +80,7 @@ async def test_a_request_is_refused_if_its_caller_has_left_and_that_is_no_loss()
     rig = Rig(has_lost_a_call=False)
     rig.work._pace.delay_ms = 32
     rig.take(new=range(BURST + 1))
-    rig.work.withdraw(rig, {5: 100, 6: 0})
+    rig.work.withdraw(rig, dict.fromkeys((5, 6), Reason.FIRST_IN_VAIN))
     await rig.drain()
     assert (rig.refused, sum(rig.counted), len(rig.passed)) == ([5, 6], 2, BURST - 1)
     assert rig.work._pace.throttle.is_at_rest
@@ -77,7 +89,7 @@ async def test_a_request_is_refused_if_its_caller_has_left_and_that_is_no_loss()
 async def test_a_request_passes_once_its_call_has_been_admitted_elsewhere():
     rig = Rig()
     rig.take(new=range(3), is_single=False)
-    rig.work.withdraw(rig, {1: None, 7: None})
+    rig.work.withdraw(rig, dict.fromkeys((1, 7), Reason.BEGUN))
     assert (rig.refused, rig.passed) == ([], [1])
     await rig.drain()
 
@@ -98,17 +110,26 @@ async def test_a_rollback_does_not_pass_the_lock_request_of_its_transaction():
     assert (rig.refused, rig.passed) == ([7], [9, 8])
 
 
-async def test_long_reads_wait_for_those_under_way_until_their_deadline_and_other_calls_do_not():
+@pytest.mark.parametrize("is_single", [True, False])
+async def test_only_its_own_long_reads_hold_a_line_back(is_single):
     rig = Rig()
     rig.work.long_reads = lambda: [SimpleNamespace(command=SCAN)] * (LONG_READS + 1)
-    rig.take(new=[1], command=SCAN, left_ms=100)
-    rig.take(new=[2])
-    rig.take(new=[3], is_single=False)
+    rig.take(new=[1], command=SCAN, is_single=is_single)  # from now on those reads have the snapshot of a call
     await rig.drain()
-    assert (rig.refused, rig.passed) == ([1], [2, 3])
-    rig.take(new=[4], left_ms=100, is_single=False)  # those reads have the snapshot of the last transaction
+    rig.take(new=[2], command=SCAN, left_ms=100, is_single=is_single)
+    rig.take(new=[3], command=SCAN, is_single=not is_single)
+    rig.take(new=[4])
     await rig.drain()
-    assert rig.refused == [1, 4]
+    assert (rig.refused, sorted(rig.passed)) == ([2], [1, 3, 4])
+
+
+@pytest.mark.parametrize("has_lost_a_call", [False, True])
+async def test_a_rollback_does_not_pass_a_lock_request_of_the_same_frame(has_lost_a_call):
+    rig, lock = Rig(has_lost_a_call), TxnWrite(PessimisticLock([], b"k", 7, 0, 7), 0)
+    rollback = TxnWrite(PessimisticRollback(7, 7, [b"k"]), 0)
+    frame = [request_of(rig, 1, lock, field_of(600_000, 1, False)), request_of(rig, 2, rollback, 0)]
+    assert rig.work.take(rig, frame, True) == frame[has_lost_a_call:]
+    assert rig.refused == [1] * has_lost_a_call
 
 
 @pytest.mark.parametrize(
@@ -122,12 +143,21 @@ def test_a_loss_counts_only_if_load_can_be_its_reason(lag_ms, lost_at_ms, counts
     assert pace.throttle.is_at_rest != counts
 
 
+@pytest.mark.parametrize(("first", "later", "is_at_rest"), [(3, 0, True), (0, 3, False), (9, 0, False)])
+def test_a_call_that_is_lost_at_its_first_request_wastes_only_that(first, later, is_at_rest):
+    (pace := Pace()).tick(200, False, 0)
+    pace.end_round(0, 300, 100, 20, 20)
+    pace.note_losses(first, later, 0)
+    pace.throttle.note_admitted(20, 0, pace.budget)
+    assert pace.throttle.is_at_rest == is_at_rest
+
+
 @pytest.mark.parametrize(("other_work", "budget"), [(0, 15), (900, 450)])
 def test_work_that_cannot_wait_leaves_admitted_calls_half_of_a_round(other_work, budget):
-    (pace := Pace()).throttle.note_losses(0, 1, 1)
+    (pace := Pace()).throttle.note_losses(100, 1)
     pace.count(100, is_own=True)
     pace.count(other_work, is_own=False)
-    pace.end_round(0, 100, 50, 0)
+    pace.end_round(0, 100, 50, 0, 0)
     assert pace.budget == pytest.approx(min(budget, BURST))
 
 
@@ -135,12 +165,13 @@ def test_marks_and_notes_are_read_as_they_were_written():
     assert read_mark(field_of(1_000, 300, True)) == (1_000, 300, True)
     assert read_mark(field_of(1 << 40, 0, False)) == ((1 << 31) - 1, 0, False)
     assert split_store_note(store_note(Load(64, True)) + b"frame") == (Load(64, True), b"frame")
-    assert split_client_note(client_note(3, {7: 1 << 20, 8: 0}) + b"frame") == (3, {7: 0xFFFF, 8: 0}, b"frame")
+    named = dict(enumerate(Reason))
+    assert split_client_note(client_note(3, named) + b"frame") == (3, named, b"frame")
     with pytest.raises(struct.error):
-        split_client_note(client_note(0, {7: 1})[:-1])
+        split_client_note(client_note(0, named)[:-1])
 
 
 def test_the_notes_of_0_11_are_understood():
     kept = read_kept()
     assert split_store_note(kept["notes about load", 1, "of a store"][0]) == (Load(300, True), b"frame")
-    assert split_client_note(kept["notes about load", 1, "of a client"][0]) == (3, {7: None, 8: 0, 9: None}, b"frame")
+    assert split_client_note(kept["notes about load", 1, "of a client"][0]) == (3, {8: Reason.FIRST_IN_VAIN}, b"frame")

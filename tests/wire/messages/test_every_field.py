@@ -19,6 +19,7 @@ ROUTES = {
 }
 
 NOT_MESSAGES = {
+    **because("a note in front of a frame, which formats.py records", "wire.load_notes.Load"),
     **because(
         "a base class",
         "wire.peers.messages.ExtraMessage ReplicaNotice",

@@ -76,7 +76,7 @@ class FirstRequest(RoutedCall):
         if (type(outcome) is not Refusal and type(outcome) is not NotSent) or outcome.cause in MAYBE_DONE:
             self.ticket.is_admitted = True
         elif _is_refusal(outcome):
-            if self._fresh_ms < self.due_ms:
+            if self._fresh_ms < self.due_ms and not self.has_left():
                 return _OUTDATED
             self.ticket.is_refused, self.ticket.is_deferred = True, self.due_ms < self.ticket.until_ms
         return outcome
@@ -163,9 +163,9 @@ class FirstRequests:
         """Send a request, or let it join those that its call makes at the same time."""
         links, store_id = self.links, run.step.route.store_id
         may_wait = links.holding and (store_id in links.holding or run.method.name not in _READS)
-        if ticket.is_admitted or run.step.is_limited:
+        if ticket.is_admitted:
             links.send(store_id, run, run.step.is_limited)
-        elif self.limit.throttle.is_at_rest and not may_wait:
+        elif run.step.is_limited or (self.limit.throttle.is_at_rest and not may_wait):
             self._send_alone(ticket, run)
         elif (leader := self.leaders.get(ticket)) is not None:
             self._follow(leader, run)
@@ -176,7 +176,7 @@ class FirstRequests:
 
     def _send_alone(self, ticket: Ticket, run: PlanRun) -> None:
         self.limit.admitted += 1
-        self.links.send(run.step.route.store_id, _Sent(ticket, run, self.core.now_ms()))
+        self.links.send(run.step.route.store_id, _Sent(ticket, run, self.core.now_ms()), run.step.is_limited)
 
     def _follow(self, leader: _Leader, run: PlanRun) -> None:
         if abs(run.due_ms - leader.due_ms) <= ALIKE_MS:

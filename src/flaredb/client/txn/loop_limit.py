@@ -52,13 +52,15 @@ class LoopLimit:
         other code's. Holding calls back would not shorten those.
         """
         driver, throttle, now_ms = self._driver, self.throttle, self._now_ms()
-        starts_ms, cancelled, missed = driver.starts_ms or [], driver.cancelled, driver.missed
-        passed_ms, self._ticked_ms, driver.cancelled, driver.missed = now_ms - self._ticked_ms, now_ms, 0, 0
+        starts_ms, lost, driver.lost = driver.starts_ms or [], driver.lost, []
+        passed_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
         own_ms = sum(sorted(end - start for start, end in pairwise(starts_ms))[:-FEW])
         places = max(len(starts_ms), FEW)
         if lag_ms >= BEHIND_MS and 2 * own_ms >= passed_ms:
-            throttle.note_losses(cancelled, missed, places)
-            self._line.note_losses(cancelled + missed)
+            throttle.note_losses(lost.count(False) + lost.count(True) * min((self.admitted + 1) / places, 1), places)
+            self._line.note_losses(len(lost))
+        elif lag_ms < BEHIND_MS and not self._line:
+            throttle.note_calm(passed_ms)
         throttle.note_admitted(self.admitted, self._line.count_refused(), places)
         fullness = min(lag_ms, own_ms) / throttle.target_ms
         throttle.earn(passed_ms, own_ms, self.admitted, fullness, max(2 * self.admitted, places / 2, FEW))
