@@ -56,7 +56,7 @@ class Seat:
 FLAWS = {
     "a value": (lambda: {"id": 30, "guest": 7}, CodecError),
     "a column": (lambda: {"id": 30, "guest": "x", "seat": 1}, CodecError),
-    "a repeated key": (lambda: Seat(1, "x"), CodecError),
+    "a repeated key": (lambda: Seat(1, "g2"), (CodecError, UniqueError)),
     "a repeated unique value": (lambda: Seat(30, "g1"), UniqueError),
     "a long index entry": (lambda: Seat(30, "x" * 9_000), KeyTooLargeError),
     "a new row without a required field": (lambda: {"id": 30}, CodecError),
@@ -65,20 +65,52 @@ FLAWS = {
 }
 
 
-@pytest.mark.parametrize("in_memory", [2, 10_000])
-@pytest.mark.parametrize(("last", "error"), FLAWS.values(), ids=FLAWS)
-def test_a_flaw_at_the_end_of_a_source_changes_nothing(db, monkeypatch, last, error, in_memory):
+@pytest.fixture(params=[2, 10_000], ids=["in files", "in memory"])
+def seats(request, db, monkeypatch):
+    """A table that loads three rows at a time."""
     for name in ("sync_loading.BATCH_ROWS", "sync_loading.CHECKED_ROWS"):
         monkeypatch.setattr(f"flaredb.client.tables.{name}", 3)
     for name in ("KEYS_IN_MEMORY", "BYTES_IN_MEMORY"):
-        monkeypatch.setattr(f"flaredb.client.tables.pipeline.{name}", in_memory)
-    seats = db.table("seats", Seat, key="id", indexes={"guest": flaredb.Unique("guest")})
+        monkeypatch.setattr(f"flaredb.client.tables.pipeline.{name}", request.param)
+    return db.table("seats", Seat, key="id", indexes={"guest": flaredb.Unique("guest")})
+
+
+@pytest.mark.parametrize("last_wins", [False, True])
+@pytest.mark.parametrize(("last", "error"), FLAWS.values(), ids=FLAWS)
+def test_a_flaw_at_the_end_of_a_source_changes_nothing(db, seats, last, error, last_wins):
     seats.put_many([Seat(0, "old"), Seat(99, "last")])
     before, rows = list(db.scan()), [Seat(n, f"g{n}") for n in range(20)]
     with pytest.raises(error):
-        seats.load(row or last() for row in (*rows, None))
+        seats.load((row or last() for row in (*rows, None)), last_wins=last_wins)
     assert list(db.scan()) == before
     assert (seats.load(rows), list(seats.scan(limit=20))) == (20, rows)
+
+
+def test_a_repeated_key_is_refused(seats):
+    with pytest.raises(CodecError, match=r"row 9 .*row 1 of the source has its key"):
+        seats.load(Seat(key, f"g{n}") for n, key in enumerate([*range(9), 1]))
+    assert seats.count() == 0
+
+
+def test_a_log_may_pass_unique_values_on_and_change_its_own_rows_in_part(seats):
+    added = [Seat(1, "a"), Seat(2, "b"), Seat(3, "c")]
+    swapped = [Seat(1, "b"), Seat(2, "a"), {"id": 3, "paid": 5}]
+    passed_on = [Seat(3, "d", 5), {"id": 1, "paid": 1}, {"id": 2, "paid": 2}, Seat(4, "c"), {"id": 4, "paid": 4}]
+    log = added + swapped + passed_on
+    with pytest.raises(UniqueError, match="cannot load row 11"):
+        seats.load([*log, Seat(5, "b")], last_wins=True)
+    assert seats.count() == 0
+    assert seats.load(log, last_wins=True) == 11
+    assert list(seats.scan()) == [Seat(1, "b", 1), Seat(2, "a", 2), Seat(3, "d", 5), Seat(4, "c", 4)]
+
+
+def test_a_default_that_repeats_in_a_unique_index_changes_nothing(db):
+    notes = db.table("notes", Note, key="id", indexes={"text": flaredb.Unique("text")})
+    with pytest.raises(UniqueError):
+        notes.load([{"id": 1}, {"id": 2}])
+    assert notes.count() == 0
+    notes.put_many([Note(1, "a"), Note(2, "b")])
+    assert notes.load([{"id": 1}, {"id": 2}]) == 2
 
 
 def test_a_refused_row_is_named_and_the_load_can_be_repeated(db):

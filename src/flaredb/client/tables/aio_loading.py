@@ -40,6 +40,7 @@ class Loading(Generic[R]):
         self._latest: list[SourceRow] = []
         self._latest_bytes = self._written = 0
         self._last_wins = last_wins
+        self._has_incomplete_rows = False
 
     async def run(self, source: Any) -> int:
         """Write all rows of the source, and return their number."""
@@ -55,7 +56,8 @@ class Loading(Generic[R]):
             else:
                 for item in items:
                     await self._add(item)
-            await self._keep()
+            self._keep()
+            await self._rehearse()
             for rows in self._spool:
                 await self._write(rows)
         return self._written
@@ -65,16 +67,25 @@ class Loading(Generic[R]):
             self._latest.append(row)
             self._latest_bytes += row.size_bytes
             if len(self._latest) >= CHECKED_ROWS or self._latest_bytes >= BATCH_BYTES:
-                await self._keep()
+                self._keep()
                 await asyncio.sleep(0)
 
-    async def _keep(self) -> None:
+    def _keep(self) -> None:
         """Check the latest rows, and put them into the spool."""
         rows, self._latest, self._latest_bytes = self._latest, [], 0
         self._records.keep(rows, self._spool, self._last_wins)
-        if not self._last_wins and (lacking := [row for row in rows if isinstance(row.alone, SourceError)]):
-            keys = [self._table._declared.layout.rows + row.key for row in lacking]
-            self._records.try_merges(lacking, await self._table._source.get_many(keys, timeout=self._timeout))
+        self._has_incomplete_rows |= any(isinstance(row.alone, SourceError) for row in rows)
+
+    async def _rehearse(self) -> None:
+        """Find the flaws that show only in the rows as they will be written, with their stored fields and defaults."""
+        stem, indexes = self._table._declared.layout.rows, self._table._declared.indexes.values()
+        needs_old_rows = self._has_incomplete_rows or any(index.unique for index in indexes)
+        for rows in self._spool if needs_old_rows or indexes else ():
+            keys = [row.key for row in rows if needs_old_rows and row.given is not None]
+            stored = await self._table._source.get_many([stem + k for k in keys], timeout=self._timeout) if keys else []
+            may_repeat = self._last_wins and needs_old_rows
+            self._records.rehearse(rows, dict(zip(keys, stored, strict=True)), self._spool, may_repeat)
+            await asyncio.sleep(0)
 
     async def _write(self, rows: list[SourceRow]) -> None:
         """Halves a batch that is too large or is refused, which leads to the row that is the cause."""

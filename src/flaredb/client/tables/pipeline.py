@@ -53,6 +53,7 @@ class Spool[T]:
         self._last: list[T] = []
         self._last_bytes = 0
         self._few: dict[bytes, Any] = {}
+        self._few_bytes = 0
         self._many: Any = None
         self.rows = 0
 
@@ -83,7 +84,9 @@ class Spool[T]:
 
     def claim(self, claims: list[tuple[bytes, Any]]) -> tuple[int, Any] | None:
         """Remember keys with their holders. Returns the place of the first that was taken, and its earlier holder."""
-        if self._many is None and len(self._few) + len(claims) <= KEYS_IN_MEMORY:
+        if self._many is None:
+            self._few_bytes += sum(len(holder) for _, holder in claims if type(holder) is bytes)
+        if self._many is None and len(self._few) + len(claims) <= KEYS_IN_MEMORY and self._few_bytes <= BYTES_IN_MEMORY:
             for at, (key, holder) in enumerate(claims):
                 if key in self._few:
                     return at, self._few[key]
@@ -98,6 +101,15 @@ class Spool[T]:
                 at = self._many.total_changes - before
                 return at, self._many.execute("select holder from keys where key = ?", claims[at][:1]).fetchone()[0]
         return None
+
+    def release(self, keys: Iterable[bytes]) -> dict[bytes, Any]:
+        """Forget keys. Returns the holders of those that were claimed."""
+        if self._many is None:
+            return {key: self._few.pop(key) for key in keys if key in self._few}
+        with _needing_room():
+            found = {k: h for k in keys for (h,) in self._many.execute("select holder from keys where key = ?", (k,))}
+            self._many.executemany("delete from keys where key = ?", zip(found))
+        return found
 
     def claim_entries(
         self, layout: Layout, indexes: Iterable[StoredIndex], rows: list[tuple[bytes, Row, int]]
