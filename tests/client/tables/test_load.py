@@ -1,6 +1,7 @@
 """load of records and dicts, which needs no pyarrow."""
 
 import math
+import os
 import subprocess
 import sys
 from dataclasses import dataclass, field, make_dataclass
@@ -111,6 +112,27 @@ def test_a_default_that_repeats_in_a_unique_index_changes_nothing(db):
     assert notes.count() == 0
     notes.put_many([Note(1, "a"), Note(2, "b")])
     assert notes.load([{"id": 1}, {"id": 2}]) == 2
+
+
+ON_A_FULL_DISK = """
+import dataclasses, resource
+import flaredb.testing
+with flaredb.testing.MemoryDatabase() as db:
+    table = db.table("it", kind := dataclasses.make_dataclass("It", [("id", int), ("text", str)]), key="id")
+    resource.setrlimit(resource.RLIMIT_FSIZE, (5 * 2**20, 5 * 2**20))
+    try:
+        table.load(kind(n, f"{n:3000}") for n in range(2_500))
+    except OSError as error:
+        print(table.count(), error)
+"""
+
+
+@pytest.mark.thorough
+def test_a_load_without_room_for_its_rows_says_so_and_leaves_nothing(tmp_path):
+    pytest.importorskip("resource")
+    env = os.environ | {"TMPDIR": str(tmp_path)}
+    ran = subprocess.run([sys.executable, "-c", ON_A_FULL_DISK], capture_output=True, text=True, env=env, timeout=120)
+    assert (ran.stdout[:2], "needs room in TMPDIR" in ran.stdout, list(tmp_path.iterdir())) == ("0 ", True, [])
 
 
 def test_a_refused_row_is_named_and_the_load_can_be_repeated(db):

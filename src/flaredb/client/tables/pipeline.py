@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import pickle
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from tempfile import SpooledTemporaryFile
 from typing import Any, NamedTuple
 
@@ -137,7 +137,8 @@ class Spool[T]:
         """Remove the temporary files."""
         if self._many is not None:
             self._many.close()
-        self._file.close()
+        with suppress(OSError):  # on a full disk it tries the failed write again, and closes the file all the same
+            self._file.close()
 
 
 @contextmanager
