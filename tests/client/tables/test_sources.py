@@ -64,6 +64,7 @@ INDEXES = {
     "floats": lambda: [0.5, 1.5, 2.5],
     "negative": lambda: [-1, 0, 5],
     "one of two levels": lambda: pd.MultiIndex.from_arrays([[0, 1, 2], list("xyz")]),
+    "the keys of concat": lambda: pd.MultiIndex.from_arrays([[2023, 2023, 2024], [0, 1, 0]]),
 }
 
 
