@@ -90,6 +90,8 @@ READ = {
     "semicolons without headings": ("rye;2,40\noat;crème\n", "", PAIRS, ""),
     "a sep line": ("sep=,\n" + CLEAN, "", PAIRS, ""),
     "a sep line decides": ("sep=;\r\nrye;2,40\r\n", "", {b"rye": b"2,40"}, ""),
+    "the index of pandas": (',key,value\n0,rye,"2,40"\n1,oat,crème\n', "", PAIRS, ""),
+    "a skipped title, and no header row": ("Stock\nrye;2,40\noat;crème\n", "--skip 1", PAIRS, ""),
     "a skipped title": ("Stock,\n,\n" + CLEAN, "--skip 1", PAIRS, ""),
     "empty rows": ("\n,\n" + CLEAN + ",\n  \n,,,\n", "", PAIRS, ""),
     "an empty last row": ("key,value\nrye,2\n,\n", "", {b"rye": b"2"}, ""),

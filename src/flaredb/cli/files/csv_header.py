@@ -6,7 +6,7 @@ import csv
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from itertools import count, islice
+from itertools import count, dropwhile, islice
 from typing import NamedTuple
 
 from flaredb.cli.files.flaws import BadLine
@@ -65,6 +65,8 @@ def find_header(head: list[str], lines: Callable[[], Iterable[str]], reading: Re
         return Header(marks[0], [], before)
     if reading.columns is None and not reading.header_line:
         tables = _below_title(tables, reading)
+    if reading.columns is not None or reading.key is None:
+        tables = _without_skipped_title(tables, reading)
     mark = _delimiter(tables, lambda mark: _rows(lines(), tables[mark][0][0], mark, reading), reading)
     line, row = tables[mark][0]
     is_named = _names_key(row, reading)
@@ -130,6 +132,17 @@ def _below_title(tables: dict[str, list[Row]], reading: Reading) -> dict[str, li
         advice = f"add --header-line {line}, or --no-header if the file has none"
         raise BadLine(line, f"this looks like the header row, below a title or other lines: {advice}")
     return {mark: tables[mark][at:]}
+
+
+def _without_skipped_title(tables: dict[str, list[Row]], reading: Reading) -> dict[str, list[Row]]:
+    """Without the skipped rows of one cell at the top, if all other rows have several."""
+    if len(reading.columns or ()) == 1 or any(len(rows[0][1]) > 1 for rows in tables.values()):
+        return tables
+    later = {
+        mark: list(dropwhile(lambda row: row[0] <= reading.skip and len(row[1]) == 1, rows))
+        for mark, rows in tables.items()
+    }
+    return {mark: rows for mark, rows in later.items() if rows and all(len(row) > 1 for _, row in rows)} or tables
 
 
 def _filled(row: list[str]) -> list[str]:

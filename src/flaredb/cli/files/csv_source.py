@@ -128,7 +128,7 @@ class CsvSource(TextFile):
         width = len(self.names)
         if len(row) >= width and not any(map(str.strip, row[width:])):
             return row[:width]
-        if len(row) < width and self._reading.pads_rows:
+        if len(row) < width and (self._reading.pads_rows or not any(self.headings[len(row) :])):
             return row + [""] * (width - len(row))
         advice = "check --delimiter; if rows may end early, add --short-rows"
         if self._is_pg:
