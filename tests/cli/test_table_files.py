@@ -49,6 +49,7 @@ def imported(rig, text, options=""):
         ("Stock\na;1\n", "--no-header --key-column column1 --skip 1", [{"column1": "a", "column2": "1"}], ""),
         ("a\nb;c\nd\n", "--no-header --key-column column1 --skip 2", [{"column1": "d"}], ""),
         ("Stock\na;1\n", f"{KEY} --columns id,x --skip 1", [{"id": "a", "x": "1"}], ""),
+        ('{"id": 1, "x": [1.000000000000000056e-01, 0.10000000000000000555]}\n', KEY, [{"id": 1, "x": [0.1] * 2}], ""),
         ('{"x": 1}\n', "--line-column n", [{"n": 1, "x": 1}], ""),
         ('{"id": 1, "x": [1.50, 0.10000000000000001]}\n', KEY, [{"id": 1, "x": [1.5, 0.1]}], ""),
     ],
@@ -104,6 +105,14 @@ def test_numbered_lines_do_not_replace_those_of_another_file(rig):
     assert "--line-offset" in imported(rig, "x\nb\n", "--line-column n").err
     imported(rig, "x\nb\n", "--line-column n --line-offset 10")
     assert rows() == [{"n": 2, "x": "a"}, {"n": 12, "x": "b"}]
+
+
+def test_one_value_that_looks_hexadecimal_leaves_an_export_as_it_is(rig):
+    text = "id,x\na,YQ==\nb,12345678\n"
+    imported(rig, text, f"{KEY} --type x=bytes")
+    assert done("export", "t", "-", "--format", "csv") == text
+    assert done("export", "t", "-", "--format", "pgcsv").splitlines()[:2] == ["id,x", "a,\\x61"]
+    assert rows()[1] == {"id": "b", "x": "12345678"}
 
 
 def test_a_wrong_type_leaves_no_table_behind(rig):
