@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from dataclasses import make_dataclass
 
 import pytest
 
@@ -113,6 +114,16 @@ def test_one_value_that_looks_hexadecimal_leaves_an_export_as_it_is(rig):
     assert done("export", "t", "-", "--format", "csv") == text
     assert done("export", "t", "-", "--format", "pgcsv").splitlines()[:2] == ["id,x", "a,\\x61"]
     assert rows()[1] == {"id": "b", "x": "12345678"}
+
+
+def test_some_columns_are_tried_first_only_if_they_add_rows(rig, monkeypatch):
+    prices = rig.db.table("t", make_dataclass("Price", [("id", int), ("name", str), ("kg", int)]), key="id")
+    prices.load({"id": n, "name": "a", "kg": 0} for n in range(3))
+    monkeypatch.setattr("flaredb.cli.files.importing.BATCH_PAIRS", 1)
+    assert "needs a value for name" in imported(rig, "id,kg\n0,5\n3,5\n").err
+    assert prices.get(0).kg == 0
+    monkeypatch.delattr("flaredb.cli.table.importing.DryRun")
+    assert (imported(rig, "id,kg\n0,5\n2,5\n").code, [row["kg"] for row in rows()]) == (0, [5, 0, 5])
 
 
 def test_a_wrong_type_leaves_no_table_behind(rig):
