@@ -174,3 +174,17 @@ def test_a_new_table_that_a_program_writes_meanwhile_stays_right(rig, db, monkey
     assert load(rig, text, "--key-column", "id", "--type", "id=int", name="seats").code == 0
     assert list(table.scan()) == [Seat(n, f"g{n}", note="kept" * (n == 5 and meanwhile == "a row")) for n in range(8)]
     assert not table.check().problems
+
+
+def test_an_import_whose_table_was_dropped_does_not_advise_to_skip(rig, db, monkeypatch):  # noqa: F811
+    commit = RowWrites._commit
+
+    async def disturbed(writes, entries, bytes_max):
+        if entries[0].line == 4:
+            await asyncio.to_thread(db.table("seats", Seat, key="id").drop)
+        return await commit(writes, entries, bytes_max)
+
+    monkeypatch.setattr(importing, "BATCH_PAIRS", 2)
+    monkeypatch.setattr(RowWrites, "_commit", disturbed)
+    ran = load(rig, "id,guest\n1,a\n2,b\n3,c\n", "--key-column", "id", "--type", "id=int", name="seats")
+    assert (ran.code, "--skip" in ran.err, "the whole file again" in ran.err) == (1, False, True)

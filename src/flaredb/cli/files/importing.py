@@ -27,6 +27,7 @@ from flaredb.cli.kv.calls import Call, check_may_read_stdin
 from flaredb.cli.kv.formats import format_of
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
+from flaredb.client.core.errors import TableError
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.tables.pipeline import Batch, Spool
 from flaredb.model.errors import FlareDBError
@@ -206,7 +207,10 @@ class Import:
         reason = error.described(self._unit) if isinstance(error, BadLine) else f": {with_timeout_option(error)}"
         if writing is not None:
             _tell(what + reason)
-            self._tell_reached(writing, line)
+            if isinstance(error.__cause__, TableError):  # no line is at fault, and the earlier rows may be gone
+                _tell("once the table is as it should be, import the whole file again")
+            else:
+                self._tell_reached(writing, line)
             return
         _tell(f"{what}{reason}; nothing was written")
         if line and line == getattr(self.source, "unended_line", 0):
