@@ -15,6 +15,7 @@ from flaredb.cli.kv import table_pairs
 from flaredb.cli.table.row_writes import RowWrites
 from flaredb.client.tables.stored import Layout
 from flaredb.errors import UndeterminedError
+from tests.cli.rig import run
 from tests.cli.test_table import db, load  # noqa: F401
 
 
@@ -188,3 +189,10 @@ def test_an_import_whose_table_was_dropped_does_not_advise_to_skip(rig, db, monk
     monkeypatch.setattr(RowWrites, "_commit", disturbed)
     ran = load(rig, "id,guest\n1,a\n2,b\n3,c\n", "--key-column", "id", "--type", "id=int", name="seats")
     assert (ran.code, "--skip" in ran.err, "the whole file again" in ran.err) == (1, False, True)
+
+
+def test_the_keys_of_concatenated_frames_are_stored(rig, tmp_path):
+    pd = pytest.importorskip("pandas")
+    pd.concat([pd.DataFrame({"id": [1, 2]}), pd.DataFrame({"id": [3, 4]})], keys=[1, 3]).to_parquet(tmp_path / "it.pq")
+    ran = run("table", "import", "it", str(tmp_path / "it.pq"), "--format", "parquet", "--key-column", "id")
+    assert "__index_level_0__" in ran.out + ran.err
