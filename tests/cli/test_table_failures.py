@@ -196,3 +196,10 @@ def test_the_keys_of_concatenated_frames_are_stored(rig, tmp_path):
     pd.concat([pd.DataFrame({"id": [1, 2]}), pd.DataFrame({"id": [3, 4]})], keys=[1, 3]).to_parquet(tmp_path / "it.pq")
     ran = run("table", "import", "it", str(tmp_path / "it.pq"), "--format", "parquet", "--key-column", "id")
     assert "__index_level_0__" in ran.out + ran.err
+
+
+def test_a_key_in_quotes_does_not_become_another_number(rig):
+    text, options = '{"id": 1}\n{"id": "007"}\n', ["--format", "jsonl", "--key-column", "id"]
+    ran = load(rig, text, *options, name="it")
+    assert (ran.code, '--type "id=str"' in ran.err) == (1, True)
+    assert load(rig, text, *options, "--type", "id=str", name="it").code == 0
