@@ -203,3 +203,12 @@ def test_a_key_in_quotes_does_not_become_another_number(rig):
     ran = load(rig, text, *options, name="it")
     assert (ran.code, '--type "id=str"' in ran.err) == (1, True)
     assert load(rig, text, *options, "--type", "id=str", name="it").code == 0
+
+
+def test_a_file_of_pairs_that_breaks_its_own_unique_index_changes_nothing(rig, db, seats, tmp_path):  # noqa: F811
+    table, file = seats("seats", Seat(1, "aaa"), Seat(2, "bbb")), tmp_path / "it.jsonl"
+    assert rig.kv("export", str(file)).code == 0
+    table.drop()
+    file.write_text(file.read_text().replace(r"\"bbb\"", r"\"aaa\""))
+    ran = rig.kv("import", str(file))
+    assert (ran.code, "is unique" in ran.err, list(db.scan())) == (1, True, [])
