@@ -162,6 +162,19 @@ def a_rolling_restart_copies_nothing(seed):
     assert "move-hot-region" not in story.operators(), story
 
 
+def restarts_under_a_limited_load_copy_nothing(seed):
+    """The stores have time left until one is away. Many regions have no replica on it, but their leaders make room."""
+    story = Story(seed, mibs=(200,), regions=(9, 12, 18), stores=(5, 6, 9))
+    model, load = story.model, Load(name := story.rng.choice(("gets", "gets", "mixed")), WORKS[name])
+    load = replace(load, demand=story.rng.uniform(0.5, 0.9) * story.run(load, 60))
+    story.run(load, 30)
+    model.copied_mib = 0
+    for store_id in story.rng.sample(sorted(model.stores), 3):
+        story.take_away([store_id], load, story.rng.choice((21, 42)))
+        story.run(load, 30)
+    assert not model.copied_mib, story
+
+
 def a_distant_absence_delays_nothing(seed):
     """The absent store has no replica of the hot region, but may share other regions with its stores."""
     rates = []
@@ -244,6 +257,7 @@ SHORT_PROMISES = (
     reads_of_many_keys_undo_a_split,
     a_short_lull_undoes_nothing,
     a_moving_load_leaves_no_trail,
+    restarts_under_a_limited_load_copy_nothing,
     a_distant_absence_delays_nothing,
     a_burst_beside_an_absent_store_splits_nothing,
     a_lasting_load_beside_an_absent_store_is_split,

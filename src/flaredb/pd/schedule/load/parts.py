@@ -122,6 +122,11 @@ class LoadedRegion:
         return self.leading - self.following
 
     @property
+    def mean_load(self) -> float:
+        """The cores of one replica, if all take turns to lead."""
+        return self.following + self.only_leading / len(self.place.stores)
+
+    @property
     def density(self) -> float:
         """Its load for each MiB."""
         return self.leading / max(self.record.size_mib, 1)
