@@ -252,6 +252,16 @@ def a_new_leader_waits_five_minutes(seed):
     assert len(story.model.regions) == 1, story
 
 
+def a_new_leader_keeps_no_split_for_the_work_that_it_slows(seed):
+    """That work keeps the stores busy, and the new leader has seen no other."""
+    story = Story(seed, mibs=(20, 200, 800), speeds=(1, 1), stores=(3, 3, 4))
+    before = story.run(work := light_load(story.rng), 6)
+    story.run(heavy_load(story.rng), story.rng.choice((9, 45)))
+    story.run(work, story.rng.choice((0, 12)))
+    story.model.restart_pd()
+    assert story.run(work, KEPT_S + MERGED_S) >= 0.95 * before, story
+
+
 SHORT_PROMISES = (
     a_burst_on_a_busy_store_copies_nothing,
     reads_of_many_keys_undo_a_split,
@@ -264,6 +274,7 @@ SHORT_PROMISES = (
     a_load_after_a_restart_spreads,
     relief_begins_within_8_s,
     a_new_leader_waits_five_minutes,
+    a_new_leader_keeps_no_split_for_the_work_that_it_slows,
 )
 PROMISES = (
     comes_to_rest,
