@@ -6,18 +6,26 @@ import math
 import re
 import shutil
 import tarfile
+from contextlib import closing
 from pathlib import Path
+from random import Random
 
 import pytest
 
 import flaredb
 from flaredb.cli.disk.directory import open_store
+from flaredb.engine.base import CF_META
+from flaredb.engine.rocks import open_rocks
 from flaredb.errors import RequestRefusedError
 from flaredb.local.certificates import CLIENT_NAME
 from flaredb.local.growing import NODES
 from flaredb.local.ports import HOST, PortPicker
 from flaredb.local.supervisor import is_removed
 from flaredb.local.waiting import wait_until
+from flaredb.model.commands import DELETE
+from flaredb.pd.cluster.config import PdConfig
+from flaredb.pd.core import PdCore
+from flaredb.pd_member.rows import ReplicatedRows, delete_operation
 from flaredb.recipes import Queue
 from flaredb.security import certificates
 from flaredb.server.data_format import FORMAT, check_format
@@ -257,7 +265,6 @@ def test_what_killed_programs_of_a_release_left_is_understood(tmp_path, release)
 @pytest.mark.thorough
 @pytest.mark.parametrize("release", WITH_PLACEMENT)
 def test_the_orders_and_drains_of_a_release_are_kept(tmp_path, release):
-    """Up to 0.11, PD's data also has rows of loads, which are no longer read."""
     facts = json.loads((unpack(f"{release}-placement", tmp_path) / "facts.json").read_text())
     with Cluster(4, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         pd = Pd(cluster.url)
@@ -268,6 +275,18 @@ def test_the_orders_and_drains_of_a_release_are_kept(tmp_path, release):
         pd.post("/config", {"halt-scheduling": "false"})
         assert wait_until(lambda: pd.get(f"/orders/{facts['running']}")["status"] == "SUCCESS", HANG_S)
         assert dict(db.scan()) == {key: key for key in KEYS}
+
+
+@pytest.mark.parametrize("release", WITH_PLACEMENT)
+def test_the_rows_of_load_of_a_release_are_deleted_and_no_others(tmp_path, release):
+    unpack(f"{release}-placement", tmp_path)
+    written = []
+    with closing(open_rocks(tmp_path / "pd")) as engine:
+        rows = ReplicatedRows(engine, written.extend)
+        loads = [delete_operation(key) for key, _ in rows.scan(CF_META, b"\x10\x09", b"\x10\x0c")]
+        PdCore(PdConfig(), rows, Random(1))
+    assert loads
+    assert [operation for operation in written if operation[0] == DELETE] == loads
 
 
 @pytest.mark.thorough

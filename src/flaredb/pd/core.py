@@ -89,6 +89,7 @@ class PdCore:
         fresh_ident = PdIdent(rng.getrandbits(63) + 1)
         self._state = PdState(rows)
         self._handlers = Handlers(self._state, config, fresh_ident, rng, ids_are_sure=ids_are_sure, clock=clock)
+        self._state.delete_loads()
         if has_moved:
             self.stores.await_reports()
         if self._state.write_staged():
