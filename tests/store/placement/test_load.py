@@ -315,11 +315,12 @@ def test_only_a_busy_store_reports_regions_with_little_load(cpu, count):
 @pytest.mark.thorough
 @pytest.mark.parametrize(("steps", "at_once", "share"), [(1_500, 1, 0.86), (30, 200, 0.03), (30, 0, 0.08)])
 def test_small_batches_show_as_the_fixed_cost_of_steps_and_long_steps_do_not(steps, at_once, share):
-    cluster = Cluster([WHOLE])
+    cluster = Cluster([whole := region(1, b"", b"", stores=(1,))])
     node = cluster.await_leader(1)
     for _ in range(PERIODS + 1):
         for _ in range(steps):
-            cluster.step_node(node, [RequestsReceived([cluster.request(node, WHOLE, Get(0, b"k"))] * at_once)])
+            gets = [cluster.request(node, whole, Get(0, b"k")) for _ in range(at_once)]
+            cluster.step_node(node, [RequestsReceived(gets)])
         node.store.load.end_period(FULL)
     assert node.store.load.report().step_share == pytest.approx(share, abs=0.04)
 
