@@ -10,7 +10,7 @@ from bisect import bisect_left, insort
 from operator import attrgetter
 from typing import NamedTuple
 
-ROUND_MS_MIN, ROUND_MS_FLOOD, ROUND_MS_MAX = 30, 60, 200
+ROUND_MS_MIN, ROUND_MS_FLOOD, ROUND_MS_MAX = 40, 100, 200
 """Targets for a round of an event loop. Shorter ones batch too little, and longer ones would cause elections."""
 
 GROWTH, SHRINKAGE = 0.1, 2
