@@ -46,17 +46,17 @@ def _fresh_until_ms(step: AskStore, asked_ms: int) -> int:
 class FirstRequest(RoutedCall):
     """What a call's first request tells a queue, and what its outcome means for the call. Fit for any thread."""
 
-    __slots__ = ("_fresh_ms", "_is_single", "ticket")
+    __slots__ = ("_fresh_ms", "is_single", "ticket")
 
     def __init__(self, ticket: Ticket, step: AskStore, now_ms: int) -> None:
         self.ticket, self.step, self.due_ms, self._fresh_ms = ticket, step, step.due_ms, _fresh_until_ms(step, now_ms)
         command: object = step.command
-        self._is_single = ticket.is_single and type(command) is not Prewrite
+        self.is_single = ticket.is_single and type(command) is not Prewrite
         """It is probably all that its call asks for."""
 
     def mark(self, now_ms: int) -> bytes:
         """See KvCall."""
-        return mark(*self.times_ms(now_ms), self._is_single)
+        return mark(*self.times_ms(now_ms), self.is_single)
 
     def has_begun(self) -> bool:
         """See KvCall."""
@@ -116,7 +116,7 @@ class _Leader(_Sent):
         self.followers: list[PlanRun] = []
 
     def send(self) -> None:
-        self._is_single &= not self.followers
+        self.is_single &= not self.followers
         self._owner.links.send(self.step.route.store_id, self)
 
     def has_left(self) -> bool:

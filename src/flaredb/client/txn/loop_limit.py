@@ -18,6 +18,8 @@ _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 class Held(Protocol):
     """A call's first request (first_requests.py)."""
 
+    is_single: bool
+
     def times_ms(self, now_ms: int) -> tuple[int, int]: ...
     def has_left(self) -> bool: ...
     def send(self) -> None: ...
@@ -29,21 +31,27 @@ class LoopLimit:
 
     def __init__(self, driver: PlanDriver, links: KvLinks) -> None:
         self._driver, self._links, self._now_ms = driver, links, driver.core.now_ms
-        self.throttle, self._line = Throttle(), Line[Held]()
+        self.throttle = Throttle()
+        self._line: Line[Held] = Line()
         self._waiters: dict[int, Waiter[Held]] = {}
         self.admitted = 0
         """The first requests that were sent since the last tick."""
-        self._ticked_ms = 0
+        self._ticked_ms = self._arrived = self._singles_free = 0
+        """Single calls bring no further work. So many need no credit: one for each call of a transaction."""
 
     def send(self, request: Held) -> None:
         """Send a request once there is credit for it."""
-        if not self._line and self._has_credit():
+        self._arrived += 1
+        if request.is_single and self._singles_free > 0:
+            self._singles_free -= 1
+            request.send()
+        elif not self._line and self._has_credit():
             self._admit(request)
-            return
-        now_ms = self._now_ms()
-        waiter = self._line.join(request, now_ms, *request.times_ms(now_ms))
-        self._waiters[waiter.number] = waiter
-        self._links.keep_sweeping()
+        else:
+            now_ms = self._now_ms()
+            waiter = self._line.join(request, now_ms, *request.times_ms(now_ms))
+            self._waiters[waiter.number] = waiter
+            self._links.keep_sweeping()
 
     def tick(self, lag_ms: int) -> None:
         """Follow the loop, whose timer is so late. Call it with each sweep of the links.
@@ -65,7 +73,7 @@ class LoopLimit:
         fullness = min(lag_ms, own_ms) / throttle.target_ms
         throttle.earn(passed_ms, own_ms, self.admitted, fullness, max(2 * self.admitted, places / 2, FEW))
         driver.starts_ms = [now_ms] if lag_ms >= BEHIND_MS or not throttle.is_at_rest else None
-        self.admitted = 0
+        self.admitted, self._arrived, self._singles_free = 0, 0, len(starts_ms) - self._arrived
         self._refuse([each for each in self._waiters.values() if each.item.has_left()], have_left=True)
         while self._line and self._has_credit():
             self._admit(self._waiters.pop(self._line.take_next(now_ms + 2 * lag_ms).number).item)
