@@ -39,7 +39,7 @@ def avoid_all(link, event, *more):
 
 BUGS = {
     "nothing holds new work back": (
-        [(TxnCore, "start_admitting", lambda _core: None)],
+        [(TxnCore, "ticket", lambda *_, **_more: None)],
         RecoveryRun,
         "goodput",
         1003,

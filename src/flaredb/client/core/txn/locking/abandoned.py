@@ -6,6 +6,7 @@ it locks one of its keys, reads one in order to change it, or commits one.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 
 from flaredb.client.core.errors import LockTimeoutError, shown
@@ -27,15 +28,18 @@ BACKLOG_MAX = 8
 """Behind more abandoned commits than this, a commit is dropped if its caller gives up."""
 
 
-def unfinished(core: TxnCore, txn: TxnState, writes: WriteSet) -> dict[RunningCommit, bytes]:
+def unfinished(
+    core: TxnCore, txn: TxnState, writes: WriteSet, until_ms: float = math.inf
+) -> dict[RunningCommit, bytes]:
     """The commits that must end before these writes, each with a shared key. Not those that wait for its own locks.
 
-    It stops at one more than BACKLOG_MAX, so ask again when those have ended.
+    It stops at one more than BACKLOG_MAX, so ask again when those have ended. Those that were abandoned after
+    ``until_ms`` do not count: a write would never begin while its client keeps cancelling others.
     """
     found, held = {}, None
     for commit, key in core.running.abandoned().index.overlapping(writes):
         held = held or WriteSet([*txn.attempt.locks, *txn.attempt.asked], txn.attempt.asked_ranges)
-        if not commit.ended_at and commit.writes.shared_key(held) is None:
+        if not commit.ended_at and commit.abandoned_ms <= until_ms and commit.writes.shared_key(held) is None:
             found[commit] = key
         if len(found) > BACKLOG_MAX:
             break

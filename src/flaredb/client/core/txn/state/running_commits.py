@@ -27,6 +27,7 @@ class RunningCommit:
     other write needs to wait for it."""
     has_waited = False
     """It has waited for a cancelled commit, whose waiters wake together."""
+    abandoned_ms = 0
     ended_at = 0
     """Once it has ended: the value of RunningCommits.ends then."""
     commit_ts = 0
@@ -102,6 +103,7 @@ class RunningCommits:
     def abandon(self, commit: RunningCommit) -> None:
         """Note that its caller does not wait for it any more."""
         if commit in self._awaited and not commit.is_queued:
+            commit.abandoned_ms = self._client.now_ms()
             self._abandoned.add(commit, commit.writes)
         self._awaited.pop(commit, None)
         if commit.ended_at:
