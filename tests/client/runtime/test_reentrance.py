@@ -238,7 +238,7 @@ def test_the_fallback_shares_only_what_changes_in_a_single_step(db, key):
     with blocked(db):
         shared = [(name, value) for (name, value), (_, other) in zip(own, state(), strict=True) if value is other]
     names = {name for name, value in shared if not (value is None or isinstance(value, int | tuple) or callable(value))}
-    of_transactions = {"_client", "_needs", "features", "kept", "running", "spare", "stable_keys"}
+    of_transactions = {"_client", "needs", "features", "kept", "running", "spare", "stable_keys"}
     assert names == {"options", "read_window", "rng", "strain", "txn", *of_transactions}
 
 

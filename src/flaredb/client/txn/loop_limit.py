@@ -20,10 +20,17 @@ class Held(Protocol):
 
     is_single: bool
 
-    def times_ms(self, now_ms: int) -> tuple[int, int]: ...
-    def has_left(self) -> bool: ...
-    def send(self) -> None: ...
-    def answered(self, outcome: Any) -> None: ...
+    def times_ms(self, now_ms: int) -> tuple[int, int]:
+        """Its time, and its reserve."""
+
+    def has_left(self) -> bool:
+        """See KvCall."""
+
+    def send(self) -> None:
+        """Send it to its store."""
+
+    def answered(self, outcome: Any) -> None:
+        """See KvCall."""
 
 
 class LoopLimit:
