@@ -152,13 +152,13 @@ def test_a_call_that_is_lost_at_its_first_request_wastes_only_that(first, later,
     assert pace.throttle.is_at_rest == is_at_rest
 
 
-@pytest.mark.parametrize(("other_work", "budget"), [(0, 15), (900, 450)])
+@pytest.mark.parametrize(("other_work", "budget"), [(0, 20), (900, 150)])
 def test_work_that_cannot_wait_leaves_admitted_calls_half_of_a_round(other_work, budget):
     (pace := Pace()).throttle.note_losses(100, 1)
     pace.count(100, is_own=True)
     pace.count(other_work, is_own=False)
     pace.end_round(0, 100, 50, 0, 0)
-    assert pace.budget == pytest.approx(min(budget, BURST))
+    assert pace.budget == pytest.approx(budget)
 
 
 def test_marks_and_notes_are_read_as_they_were_written():
