@@ -16,11 +16,13 @@ def test_losses_count_only_beyond_one_in_twenty(lost, target_ms):
     throttle = Throttle()
     for _ in range(500):
         throttle.note_losses(lost, 100)
-        throttle.note_admitted(100, 0, 100)
+        throttle.note_admitted(100, [], 100)
     assert throttle.target_ms == pytest.approx(target_ms, rel=0.15)
 
 
-@pytest.mark.parametrize(("refused", "target_ms"), [(0, ROUND_MS_MAX), (20, ROUND_MS_FLOOD)])
+@pytest.mark.parametrize(
+    ("refused", "target_ms"), [([], ROUND_MS_MAX), ([False] * 20, ROUND_MS_FLOOD), ([True] * 20, ROUND_MS_MIN)]
+)
 def test_the_target_recovers_unless_a_flood_lasts(refused, target_ms):
     throttle = Throttle()
     throttle.note_losses(1_000, 100)

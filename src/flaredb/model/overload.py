@@ -50,9 +50,11 @@ class Throttle:
         """Raise the target, because the loop has kept up for so long."""
         self._scale(passed_ms / MEMORY_MS)
 
-    def note_admitted(self, admitted: int, refused: int, places: float) -> None:
-        """Raise the target again. While more calls are refused than admitted, it stops at ROUND_MS_FLOOD."""
-        self._scale(GROWTH * (admitted - refused * (self.target_ms > ROUND_MS_FLOOD and not self.is_at_rest)) / places)
+    def note_admitted(self, admitted: int, refused: list[bool], places: float) -> None:
+        """Raise the target again. Refusals stop that at ROUND_MS_FLOOD, or at once if their calls have no slack."""
+        if not self.is_at_rest:
+            admitted -= len(refused) if self.target_ms > ROUND_MS_FLOOD else sum(refused)
+            self._scale(GROWTH * admitted / places)
 
     def _scale(self, exponent: float) -> None:
         self.target_ms = min(max(self.target_ms * math.exp(min(exponent, 10)), ROUND_MS_MIN), ROUND_MS_MAX)
@@ -95,7 +97,8 @@ class Line[T]:
     def __init__(self) -> None:
         self._by_deadline: list[Waiter[T]] = []
         self._by_age: list[Waiter[T]] = []
-        self._joined = self._newest_taken = self._owed_to_newest = self._refused = 0
+        self._joined = self._newest_taken = self._owed_to_newest = 0
+        self._refused: list[bool] = []
 
     def __len__(self) -> int:
         return len(self._by_deadline)
@@ -125,12 +128,13 @@ class Line[T]:
     def drop(self, waiter: Waiter[T], has_left: bool) -> None:
         """Remove one that has waited in vain. If its caller ``has_left``, the stated deadlines are also too long."""
         self._owed_to_newest += 2 if has_left else 1
-        self._refused += has_left or waiter.gives_way_ms < waiter.ends_ms
+        if (reserve_ms := waiter.ends_ms - waiter.gives_way_ms) or has_left:
+            self._refused.append(reserve_ms > 0.75 * waiter.left_ms)
         self.remove(waiter)
 
-    def count_refused(self) -> int:
-        """How many were dropped since the last call, without those that would have had time for their later calls."""
-        refused, self._refused = self._refused, 0
+    def take_refused(self) -> list[bool]:
+        """For each that was dropped since the last call, except blocks: whether its call needs most of its time."""
+        refused, self._refused = self._refused, []
         return refused
 
     def note_losses(self, calls: int) -> None:

@@ -148,7 +148,7 @@ def test_a_call_that_is_lost_at_its_first_request_wastes_only_that(first, later,
     (pace := Pace()).tick(200, False, 0)
     pace.end_round(0, 300, 100, 20, 20)
     pace.note_losses(first, later, 0)
-    pace.throttle.note_admitted(20, 0, pace.budget)
+    pace.throttle.note_admitted(20, [], pace.budget)
     assert pace.throttle.is_at_rest == is_at_rest
 
 

@@ -66,7 +66,8 @@ class FirstRequest(RoutedCall):
         """How long it may take, and how much of that the rest of its call needs: half, until the client knows."""
         left_ms, need = max(self._fresh_ms - now_ms, 1), self.ticket.need
         if need is None:
-            return left_ms, 0
+            command: object = self.step.command
+            return left_ms, int(type(command) is Prewrite)  # no call follows a commit
         whole_ms = (self.ticket.until_ms or self.due_ms) - now_ms
         needed_ms = whole_ms / 2 if need.ms is None else MARGIN * need.ms
         return left_ms, max(int(min(needed_ms - (whole_ms - left_ms), 0.8 * left_ms, 1e9)), 1)

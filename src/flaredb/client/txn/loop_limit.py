@@ -76,7 +76,7 @@ class LoopLimit:
             self._line.note_losses(len(lost))
         elif lag_ms < BEHIND_MS and not self._line:
             throttle.note_calm(passed_ms)
-        throttle.note_admitted(self.admitted, self._line.count_refused(), places)
+        throttle.note_admitted(self.admitted, self._line.take_refused(), places)
         fullness = min(lag_ms, own_ms) / throttle.target_ms
         throttle.earn(passed_ms, own_ms, self.admitted, fullness, max(2 * self.admitted, places / 2, FEW))
         driver.starts_ms = [now_ms] if lag_ms >= BEHIND_MS or not throttle.is_at_rest else None
