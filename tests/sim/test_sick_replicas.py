@@ -16,7 +16,7 @@ STALE = [(FollowerTimes, "note", lambda *_: None)]
 
 BUGS = {
     "a far follower gets its share": (BLIND, "far", "a lone caller", 4),
-    "a follower's mean never rises": (STALE, "far", "a crowd", 6),
+    "a follower's mean never rises": (STALE, "far", "a crowd", 8),
     "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 4),
     "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 4),
     "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 4),
