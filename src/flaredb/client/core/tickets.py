@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from contextvars import ContextVar
 
-from msgspec import Struct
-
 from flaredb.model.outcomes import OVERLOADED
 
 _enclosing: ContextVar[BegunWork | None] = ContextVar("flaredb_begun_work", default=None)
@@ -40,14 +38,8 @@ class Need:
     ms: float | None = None
 
 
-class Ticket(Struct, eq=False, gc=False):
+class Ticket:
     """One for a call, a scan, or a transaction with all of its attempts. As a step, it claims a plan's requests."""
-
-    is_single: bool
-    need: Need | None = None
-    """None if each of its calls has its own timeout, so that a wait takes no time from the later ones."""
-    until_ms: int = 0
-    """The deadline of all its attempts; 0: that of its first request."""
 
     is_admitted: bool = False
     is_refused: bool = False
@@ -55,6 +47,13 @@ class Ticket(Struct, eq=False, gc=False):
     """Its first request was refused, but it has more time than that request had."""
     admitted_ms: int = 0
     """When a store that holds new work back has served it; 0: none has."""
+
+    def __init__(self, is_single: bool, need: Need | None = None, until_ms: int = 0) -> None:
+        self.is_single = is_single
+        self.need = need
+        """None if each of its calls has its own timeout, so that a wait takes no time from the later ones."""
+        self.until_ms = until_ms
+        """The deadline of all its attempts; 0: that of its first request."""
 
     def note_success(self, now_ms: int) -> None:
         """Learn how much time a waiter must keep for the rest of its call."""
