@@ -28,12 +28,14 @@ def column(name="a"):
     return [row.get(name) for row in rows_of("it")]
 
 
-@pytest.mark.parametrize("name", ["times", "text", "floats", "one of two levels"])
+LEVELS = {"times": ["2024-03-03T00:00:00Z"], "text": ["z"], "floats": [2.5], "one of two levels": [2, "z"]}
+
+
+@pytest.mark.parametrize("name", LEVELS)
 def test_a_new_table_keeps_an_index_without_a_name(file, name):
     pd.DataFrame({"id": range(3)}, INDEXES[name]()).to_parquet(file)
     ran = run("table", "import", "it", file, "--key-column", "id")
-    assert (ran.code, "__index_level_" in ran.out, len(rows_of("it")[2])) == (0, True, 2)
-    assert list(rows_of("it")[2].values())[1] in ("2024-03-03T00:00:00Z", "z", 2.5)
+    assert (ran.code, "__index_level_" in ran.out, list(rows_of("it")[2].values())) == (0, True, [2, *LEVELS[name]])
 
 
 @pytest.mark.parametrize("index", [lambda: [2020, 2021, 2024], lambda: range(2020, 2023), INDEXES["text"]])
