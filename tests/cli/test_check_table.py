@@ -24,4 +24,4 @@ def test_a_table_is_checked_against_its_indexes(rig):
     problem = "index 'by_label': the entry ('web', 'a', 'web', 1) for row ('web', 1) is missing"
     assert (ran.code, json.loads(ran.out)["problems"]) == (3, [problem])
     ran = rig.kv("check-table", "issues")
-    assert (ran.code, "there is no table 'issues'" in ran.err) == (1, True)
+    assert (ran.code, "give --view app/" in ran.err) == (1, True)

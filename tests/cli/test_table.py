@@ -81,8 +81,7 @@ def test_a_scan_cuts_long_cells_only_for_people(books, monkeypatch):
 def test_tables_are_listed_shown_and_read(db):
     declare(db.view("app/")).put_many([issue(1, labels=["a", "b"]), issue(2, slug="x\ty\x1b"), issue(3, state="done")])
     view = ("--view", "app/")
-    assert done("list").splitlines() == ["table\tversion\tkey\tindexes"]
-    assert all("--view PREFIX" in run("table", *words).err for words in (["list"], ["scan", "issues"]))
+    assert done("list").splitlines()[1:] == ["issues\t1\tproject, number\tslug, by_state, by_label\tapp/"]
     assert done("list", *view).splitlines()[1:] == ["issues\t1\tproject, number\tslug, by_state, by_label"]
     shown = done("show", "issues", *view).splitlines()
     assert shown[:2] == ["table 'issues': 3 rows, version 1", "key (project: str, number: int)"]

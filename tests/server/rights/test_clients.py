@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 
 import pytest
 
@@ -257,3 +258,20 @@ def test_a_list_returns_no_row_outside_the_grant(rig):
             index.page(2)
     rig.rights("revoke", "lister")
     notes_of("operator").drop()
+
+
+def test_a_client_lists_the_tables_that_it_may_read(rig):
+    kind = make_dataclass("Note", [("id", int)])
+    views = ("a/listed/", "b/listed/", "shared/listed/")
+    tables = [rig.db("operator").view(view).table("listed", kind, key="id") for view in views]
+    for table in tables:
+        table.put(kind(1))
+    try:
+        found = json.loads(run("table", "list", "-o", "json", "--pd", rig.url("a")).out)
+        assert [each["view"] for each in found if each["table"] == "listed"] == ["a/listed/", "shared/listed/"]
+        assert "give --view a/listed/" in run("table", "scan", "listed", "--view", "a/", "--pd", rig.url("a")).err
+        assert "give --view a/listed/" in run("table", "scan", "listed", "--pd", rig.url("a")).err
+        assert "may not read" in run("table", "list", "--view", "b/", "--pd", rig.url("a")).err
+    finally:
+        for table in tables:
+            table.drop()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import asdict
+from operator import attrgetter
 
 import click
 import msgspec
@@ -11,36 +12,40 @@ import msgspec
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.kv.calls import Call, check_database_only, data_command
 from flaredb.cli.output import Column, Table
-from flaredb.cli.table.opening import IN_VIEWS, opened, table_command, view_option
+from flaredb.cli.table.opening import IN_VIEWS, opened, table_command, tables_below, view_option
 from flaredb.cli.terminal import echo, visible
 from flaredb.client.tables import aio_check
 from flaredb.client.tables.aio_jobs import LONG_CALL_S, Jobs
-from flaredb.client.tables.aio_names import table_names
-from flaredb.client.tables.stored import Field, Layout, described, span, version_of
+from flaredb.client.tables.stored import Field, described, span, version_of
 from flaredb.client.tables.untyped import fields_of, text_of
+from flaredb.model.notation import shown_key
 from flaredb.status.words import count
 
 
 @table_command("list")
 async def list_(call: Call, view: bytes | None) -> None:
-    """List the tables of the database, or of a view, with their keys and indexes."""
-    names = await table_names(call.database, view or b"", call.timeout_s)
-    async with call.database.snapshot(timeout=call.timeout_s) as moment:
-        layouts = [Layout(view or b"", name) for name in names]
-        stored = await moment.get_many([layout.definition for layout in layouts])
+    """List the tables with their keys and indexes, also those in views. With --view, only those under that prefix."""
+    skipped: list[bytes] = []
+    layouts = sorted(await tables_below(call, view, skipped), key=attrgetter("prefix"))
+    stored = await call.database.get_many([layout.definition for layout in layouts], timeout=call.timeout_s)
+    columns = [Column("table"), Column("version", is_number=True), Column("key"), Column("indexes", may_wrap=True)]
+    columns += [Column("view")] * any(layout.prefix != (view or b"") for layout in layouts)
     found, rows = [], []
     for layout, data in zip(layouts, stored, strict=True):
         if data is not None:
-            definition = layout.parse(data)
+            definition, prefix = layout.parse(data), shown_key(layout.prefix) if layout.prefix else ""
             key, indexes = [column.name for column in definition.key], [index.name for index in definition.indexes]
-            found.append({"table": layout.name, "version": definition.version, "key": key, "indexes": indexes})
-            rows.append(
-                [visible(layout.name), str(definition.version), *(visible(", ".join(each)) for each in (key, indexes))]
+            found.append(
+                {"table": layout.name, "version": definition.version, "key": key, "indexes": indexes, "view": prefix}
             )
-    columns = [Column("table"), Column("version", is_number=True), Column("key"), Column("indexes", may_wrap=True)]
+            cells = [layout.name, str(definition.version), ", ".join(key), ", ".join(indexes), prefix]
+            rows.append([visible(cell) for cell in cells[: len(columns)]])
     call.session.show(found, Table(columns, rows))
-    if not found:
-        echo(f"flaredb: there are no tables here; {IN_VIEWS}", err=True)
+    if skipped:
+        where = shown_key(skipped[0]) + f" and {count(len(skipped) - 1, 'other place')}" * (len(skipped) > 1)
+        echo(f"flaredb: the many other keys under {where} were not searched for views; {IN_VIEWS}", err=True)
+    elif not found:
+        echo("flaredb: there are no tables here", err=True)
 
 
 @table_command("show")
@@ -124,8 +129,8 @@ async def _check(call: Call, name: str, view: bytes | None) -> int:
     whether its class reads the rows.
     """
     check_database_only(call)
-    found = await aio_check.check_table(call.database, Layout(view or b"", name), call.timeout_s)
     table = await opened(call, call.database, view, name)
+    found = await aio_check.check_table(call.database, table.layout, call.timeout_s)
     advice = "correct a wrong row; drop a wrong index, and build it again"
     verdict = "rows and indexes agree" if found else f"rows and indexes differ: {advice}"
     lines = [
