@@ -122,7 +122,7 @@ def test_it_reaches_a_hit_between_its_two_reads(rig, cache, monkeypatch):
     role, get = cache(fresh_role), rig.db.get
     before = role("ada")
     monkeypatch.setattr(rig.db, "get", lambda key, **named: (get(key, **named), role.forget("ada"))[0])
-    assert role("ada") != before
+    assert (role("ada") != before) == rig.is_raw  # the database reads all keys at one moment
 
 
 def test_each_result_lasts_its_ttl_and_markers_expire(rig, cache):
