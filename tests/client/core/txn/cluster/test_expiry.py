@@ -8,10 +8,13 @@ from datetime import timedelta
 import pytest
 
 import flaredb
+from flaredb.client.txn import performer
 from flaredb.errors import ConflictError, KeyExistsError, NotSupportedError
+from flaredb.model.timestamps import SMALL_OFFSET_MS
 from flaredb.testing import MemoryClient, MemoryDatabase, MemoryStore
 from flaredb.testing.memory_txn import MemoryTransactions
 from flaredb.txn.commands import KvGet
+from flaredb.txn.times import physical_ms
 from tests.client.behaviour import eventually
 from tests.patience import HANG_S
 
@@ -165,6 +168,20 @@ def test_a_server_that_skips_the_question_gets_no_write(db, monkeypatch):
 def test_a_wrong_ttl_is_refused(db, ttl):
     with pytest.raises((ValueError, TypeError), match="ttl must be"):
         db.put(b"k", b"v", ttl=ttl)
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("known_ms", [-1, 10**6], ids=["asks PD", "counts on"])
+def test_a_ttl_lies_between_the_timestamps_around_it(shared_cluster, monkeypatch, known_ms):
+    monkeypatch.setattr(performer, "TIME_KNOWN_MS", known_ms)
+    with flaredb.open(shared_cluster.url, timeout=HANG_S) as db, flaredb.open(shared_cluster.url) as other:
+        db.put(key := b"expiry/counted", b"", ttl=3_600)
+        _, expires_ms = db._get_with_expiry(key, None)
+        began_s, last_ms = time.monotonic(), physical_ms(db.new_id())
+        trip_ms = 1000 * (time.monotonic() - began_s) + 3
+        eventually(lambda: physical_ms(other.new_id()) > last_ms + 100)
+        before_ms, seconds, after_ms = physical_ms(other.new_id()), db.ttl(key), physical_ms(other.new_id())
+        assert before_ms - 1 <= expires_ms - round(1000 * seconds) <= after_ms + trip_ms + SMALL_OFFSET_MS
 
 
 @pytest.mark.process
