@@ -14,6 +14,8 @@ ACCOUNTS = 20_000
 HOT_ACCOUNTS = 20
 CUSTOMERS = 20
 PAGE = 50
+FIRST_ID = 1 << 40
+"""Of the records that the first worker writes, which fills the table."""
 FEED, FEED_CUSTOMERS = 20, 15
 BATCH = 1_000
 VALUE = b"x" * 100
@@ -40,7 +42,7 @@ class Calls:
 
     def __init__(self, worker: int) -> None:
         self._chance = random.Random(worker)
-        self._ids = count((worker + 1) << 40)
+        self._ids = count((worker + 1) * FIRST_ID)
 
     def transfer(self) -> None:
         self._move(*self._two_accounts(ACCOUNTS))
