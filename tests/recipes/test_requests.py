@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_jobs
+from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_claims
 from flaredb.recipes.lease import Lease
 from flaredb.txn import taking
 from flaredb.txn.clauses import TAKEN_BYTES_MAX
@@ -28,8 +28,8 @@ LOOK = ["timestamp", "KvScan"]
 @pytest.fixture
 def clock(monkeypatch):
     clock = Clock()
-    monkeypatch.setattr(database_jobs, "now_s", lambda: clock.now)
-    monkeypatch.setattr(database_jobs.random, "SystemRandom", lambda seeds=itertools.count(): Random(next(seeds)))
+    monkeypatch.setattr(database_claims, "now_s", lambda: clock.now)
+    monkeypatch.setattr(database_claims.random, "SystemRandom", lambda seeds=itertools.count(): Random(next(seeds)))
     return clock
 
 
@@ -197,10 +197,10 @@ def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock, monkeypatc
     backlog(db, 100)
     worker = Queue(db, b"q/")
     numbers(worker, 3)
-    clock.now += 0.75 * database_jobs.SWEEP_S
+    clock.now += 0.75 * database_claims.SWEEP_S
     lose_a_race(db, worker)
     worker.claim(0)
-    clock.now += 0.25 * database_jobs.SWEEP_S
+    clock.now += 0.25 * database_claims.SWEEP_S
     oldest = next(db.scan(prefix=b"q/due/", keys_only=True))
     assert oldest.endswith(worker.claim(0).id)
 

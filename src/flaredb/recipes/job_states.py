@@ -1,0 +1,48 @@
+"""How a queue in a database stores the place and the state of a job (aio/database_jobs.py)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flaredb.model.timestamps import LOGICAL_BITS
+
+SECOND = 1000 << LOGICAL_BITS
+"""In timestamps."""
+
+TS_DIGITS, ID_AT = 16, 24
+
+
+class State(NamedTuple):
+    place: bytes
+    tries: int
+    owner: bytes
+    """b"": it was given back."""
+
+    def encoded(self) -> bytes:
+        return b"%b %d %b" % self
+
+    def is_running(self, ts: int) -> bool:
+        return bool(self.owner) and ts_of(self.place) > ts
+
+
+def state_in(value: bytes | None) -> State:
+    place, tries, owner = (value or b" 0 ").split(b" ")
+    return State(place, int(tries), owner)
+
+
+def reason_in(value: bytes | None) -> tuple[int, str | None]:
+    tries, _, text = (value or b"0").partition(b" ")
+    return int(tries), text.decode() if value else None
+
+
+def place_at(ts: int, job_id: bytes = b"", number: int = 0) -> bytes:
+    """Without an id it is before those of all jobs with this timestamp."""
+    return b"%016x%08x%b" % (ts, number, job_id)
+
+
+def ts_after(ts: int, seconds: float) -> int:
+    return ((ts >> LOGICAL_BITS) + int(seconds * 1000)) << LOGICAL_BITS if seconds else ts
+
+
+def ts_of(place: bytes) -> int:
+    return int(place[:TS_DIGITS] or b"0", 16)
