@@ -1,4 +1,4 @@
-"""A small shop: sessions that expire, counters, a table of orders with a feed and a queue, workers and a leader.
+"""A small shop: sessions, counters, a table of orders with a feed and a queue, workers, a daily job and a leader.
 
 Besides FlareDB it needs `pip install fastapi uvicorn`. Start it with `uvicorn service:app`, and further instances with
 a --port of their own. All of them share one database: the directory ./shop, or the cluster that FLAREDB_URL names.
@@ -11,6 +11,7 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
 from typing import Annotated
 
 from fastapi import Cookie, FastAPI, HTTPException, Query, Request, Response
@@ -22,6 +23,7 @@ from flaredb.recipes.aio import Election, Job, LeaseLostError, Lock, Queue, Rate
 
 SESSION_S = 1800
 PAGE_ORDERS = 8
+DAY = timedelta(days=1)
 
 
 @dataclass
@@ -39,6 +41,7 @@ def make_app(name: str) -> FastAPI:
     orders = db.table("orders", Order, key="number", indexes={"by_customer": ("customer", "state")})
     counts = db.view("count/", codecs.json(int))
     to_pack = Queue(db, b"to-pack/", deadline=10)
+    closings = Queue(db, b"closings/", codec=codecs.json(datetime), tries_max=1000)
     logins = RateLimiter(db, b"logins/", limit=5, per=60)
     election = Election(db, b"leader", name, ttl=3)
 
@@ -59,6 +62,17 @@ def make_app(name: str) -> FastAPI:
         if job := await to_pack.claim():
             await db.run_transaction(lambda txn: pack(txn, job))
 
+    async def close_day(txn: aio.Transaction, job: Job[datetime]) -> None:
+        """Runs once for each midnight, also for those at which no instance was up."""
+        await job.done(txn=txn)  # first, because that frees the key
+        await closings.put(job.data + DAY, at=job.data + DAY, key="daily", txn=txn)
+        totals = counts.within(txn)
+        await totals.put(f"packed-until/{job.data:%F}", await totals.get("packed") or 0)
+
+    async def close_days() -> None:
+        if job := await closings.claim():
+            await db.run_transaction(lambda txn: close_day(txn, job))
+
     async def lead(term: Lock) -> None:
         while term.is_held:
             packed = await counts.get("packed") or 0
@@ -71,7 +85,10 @@ def make_app(name: str) -> FastAPI:
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
         async with db:
             await orders.build_indexes()  # builds indexes that are new in this version of the service
-            tasks = [asyncio.create_task(forever(job)) for job in (work, lambda: election.run(lead, asyncio.Event()))]
+            midnight = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+            await closings.put(midnight, at=midnight, key="daily")  # adds a job only at the very first start
+            works = work, close_days, lambda: election.run(lead, asyncio.Event())
+            tasks = [asyncio.create_task(forever(each)) for each in works]
             yield
             for task in tasks:
                 task.cancel()  # releases the leader's lock, or stops waiting for it

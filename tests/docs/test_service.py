@@ -78,6 +78,8 @@ def test_the_service_in_a_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: A
     with flaredb.open("./shop", codec="json") as db, flaredb.open("./shop") as same, flaredb.open("./b") as other:
         assert [order["state"] for _, order in db.view(ORDERS, codecs.tuple_keys("json")).scan()] == ["packed"] * 10
         assert db.within(same.snapshot()).get("count/packed") == 10
+        assert same.count(prefix=b"count/packed-until/") >= 1
+        assert same.count(prefix=b"closings/job/") == 1
         with pytest.raises(ValueError, match="of another database"):
             db.within(other.snapshot())
 

@@ -143,7 +143,8 @@ def test_every_module_that_guesses_has_situations():
     files = Path(flaredb.__file__).parent.rglob("*.py")
     guessing = {file.name for file in files if re.search(r"\._write_if\(", file.read_text())}
     guessing.remove("row_writes.py")  # the tests of the import disturb its guess
-    assert guessing == {"aio_writes.py", "sync_writes.py", "database_jobs.py", "aio_database.py", "sync_database.py"}
+    of_queues = {"database_jobs.py", "database_claims.py"}
+    assert guessing == {"aio_writes.py", "sync_writes.py", "aio_database.py", "sync_database.py", *of_queues}
 
 
 def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():

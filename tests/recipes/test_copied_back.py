@@ -22,7 +22,7 @@ def new_queue(shop):
 def lost_jobs(shop):
     for letter in LETTERS:
         new_queue(shop).put(letter)
-    rows = dict(shop.db.scan())
+    rows = dict(shop.db.scan(b"q/", b"q/tries-max"))
     shop.db.delete_range(prefix=b"q/")
     shop.now_s += 20
     assert new_queue(shop).claim(0) is None

@@ -17,7 +17,7 @@ def queue(shop):
 
 
 def left_over(db):
-    return [key for key in db.keys(b"q/") if not key.startswith((b"q/head/", b"q/next", b"q/checked"))]
+    return [key for key in db.keys(b"q/") if not key.startswith((b"q/head/", b"q/next", b"q/checked", b"q/tries-max"))]
 
 
 def test_a_job_keeps_the_reason_of_its_last_failure(shop, queue):

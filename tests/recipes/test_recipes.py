@@ -187,7 +187,7 @@ def test_jobs_are_claimed_in_order_and_come_back(rig: Rig) -> None:
     assert revived is not None
     assert (revived.data, revived.tries, list(queue.dead_letters())) == (b"2", 1, [])
     revived.done()
-    assert [key for key in rig.db if not key.startswith(b"q/head/")] == [b"q/next"] * rig.is_raw
+    assert [key for key in rig.db if not key.startswith((b"q/head/", b"q/tries-max"))] == [b"q/next"] * rig.is_raw
 
 
 def test_numbers_that_cannot_work_are_refused_at_once(rig: Rig) -> None:

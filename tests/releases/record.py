@@ -25,7 +25,7 @@ from flaredb.tuples import pack as pack_tuple
 from tests.cli.rig import run as run_here
 from tests.integration.busy_stores import busy_cluster, read_until_spread
 from tests.patience import HANG_S
-from tests.releases import claims, database, lenient, machines, modelled, sampled, versioned
+from tests.releases import claims, database, lenient, machines, modelled, sampled, scheduled, versioned
 
 FLAREDB = [sys.executable, "-m", "flaredb"]
 GROWN_HOSTS = ["127.0.0.1:11900", "127.0.0.1:11905", "127.0.0.1:11910"]
@@ -285,6 +285,12 @@ def record_claims(directory):
     pack(directory, "-claims")
 
 
+def record_scheduled_jobs(directory):
+    with flaredb.open(directory, timeout=HANG_S) as db:
+        scheduled.write(db)
+    pack(directory, "-scheduled")
+
+
 def record_lenient_tables(directory):
     """Only for 0.11, the last release that writes such rows."""
     with flaredb.open(directory, timeout=HANG_S) as db:
@@ -303,3 +309,4 @@ if __name__ == "__main__":
         record_machines(Path(temporary, "machines"))
         record_samples(Path(temporary, "samples"))
         record_claims(Path(temporary, "claims"))
+        record_scheduled_jobs(Path(temporary, "scheduled"))

@@ -39,7 +39,7 @@ from tests.integration.busy_stores import KEYS
 from tests.integration.test_demo import demo
 from tests.marks import nightly_after
 from tests.patience import HANG_S
-from tests.releases import claims, database, lenient, machines, modelled, sampled, versioned
+from tests.releases import claims, database, lenient, machines, modelled, sampled, scheduled, versioned
 from tests.releases.commits import RELEASES
 from tests.releases.record import (
     BEFORE_ROWS,
@@ -333,6 +333,11 @@ def test_the_claims_of_a_release_hold(tmp_path, release):
     assert claims.count_receipts(unpack(f"{release}-claims", tmp_path) / "store")
     with flaredb.open(tmp_path, timeout=HANG_S) as db:
         claims.check(db)
+
+
+def test_keyed_jobs_of_format_1_hold(tmp_path):
+    with flaredb.open(unpack("jobs-format-1", tmp_path), timeout=HANG_S) as db:
+        scheduled.check(db)
 
 
 def test_rows_that_a_release_took_with_a_warning_can_be_read_corrected_and_deleted(tmp_path):

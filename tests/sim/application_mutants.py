@@ -7,6 +7,7 @@ from flaredb import aio
 from flaredb.client.core.txn.commit import protocol
 from flaredb.client.tables import aio_loading, aio_updates
 from flaredb.recipes.aio import Job
+from flaredb.recipes.aio.database_jobs import DatabaseJobs
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.sim.application import processes
 from flaredb.sim.application.accounts import Accounts
@@ -47,6 +48,16 @@ def _late_response_serves_the_next():
 def _done_beside_the_transaction():
     true = Job.done
     return [(Job, "done", lambda job, txn: true(job))]
+
+
+def _end_frees_all_keys():
+    true = DatabaseJobs._remove
+
+    async def remove(self, txn, *given, **named):
+        await true(self, txn, *given, **named)
+        await txn.delete_many([key async for key, _ in txn.scan(prefix=self._key)])
+
+    return [(DatabaseJobs, "_remove", remove)]
 
 
 def _every_fifth_commit_is_lost():
@@ -147,6 +158,14 @@ APPLICATION_MUTANTS += (
         application("jobs"),
         seconds=4,
         setup=((processes, "HASTY_SHARE", 0.7),),
+    ),
+    Mutant(
+        "the end of any job frees all keys",
+        _end_frees_all_keys,
+        10,
+        "have the same key",
+        application("jobs"),
+        seconds=4,
     ),
     Mutant(
         "a list in a transaction that is not validated",

@@ -27,6 +27,7 @@ from flaredb.recipes.claims import Claim
 from flaredb.recipes.database_jobs import CLAIMED_MAX, DatabaseJobs
 from flaredb.recipes.job_states import ID_AT, SECOND, State, place_at, reason_in, state_in, ts_after, ts_of
 from flaredb.recipes.threads import whole
+from flaredb.recipes.tries_limit import TriesLimit
 from flaredb.txn.clauses import Take
 
 LAG_S = 5
@@ -121,8 +122,8 @@ class _Search:
 class DatabaseClaims(DatabaseJobs):
     """See Queue."""
 
-    def __init__(self, db: Database, prefix: bytes, deadline: float, tries_max: int) -> None:
-        super().__init__(db, prefix, deadline, tries_max)
+    def __init__(self, db: Database, prefix: bytes, deadline: float, limit: TriesLimit) -> None:
+        super().__init__(db, prefix, deadline, limit)
         self._receipt = prefix + b"chosen/"
         self._checked = prefix + b"checked"
         self._check_s = 0.0
@@ -321,7 +322,8 @@ class DatabaseClaims(DatabaseJobs):
         job_id = place[ID_AT:]
         with self._db.transaction(isolation="snapshot") as txn:
             txn.join().make_one_call()
-            listed, state, data, noted = txn.get_many([*self._keys_of(place), self._reason + job_id])
+            keys = [*self._keys_of(place), self._reason + job_id, self._limit.key]
+            listed, state, data, noted, limit = txn.get_many(keys)
             if listed is None:
                 raise ConflictError(OVERTAKEN)
             known = state_in(state)
@@ -336,7 +338,7 @@ class DatabaseClaims(DatabaseJobs):
             if known.owner and failed_try != known.tries:
                 reason = DEADLINE_PASSED
                 self._note(txn, job_id, known.tries, reason)
-            if tries > self._tries_max:
+            if tries > self._limit.of(limit):
                 self._remove(txn, job_id, place, with_reason=False)
                 txn.put(self._dead + job_id, data)
                 return None

@@ -1,15 +1,29 @@
-"""How a queue in a database stores the place and the state of a job (aio/database_jobs.py)."""
+"""How a queue stores the place, the state and the key of a job (aio/database_jobs.py)."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+from flaredb.errors import NotSupportedError
 from flaredb.model.timestamps import LOGICAL_BITS
 
 SECOND = 1000 << LOGICAL_BITS
 """In timestamps."""
 
 TS_DIGITS, ID_AT = 16, 24
+
+FORMAT = b"1"
+"""Of the values of key/ and tries-max."""
+
+
+class When(NamedTuple):
+    """When a job is to be due."""
+
+    delay: float = 0
+    """In seconds. With ``at_ms`` it is what this machine's clock makes of that."""
+
+    at_ms: int | None = None
+    """A Unix time."""
 
 
 class State(NamedTuple):
@@ -46,3 +60,16 @@ def ts_after(ts: int, seconds: float) -> int:
 
 def ts_of(place: bytes) -> int:
     return int(place[:TS_DIGITS] or b"0", 16)
+
+
+def versioned(value: bytes) -> bytes:
+    """A value as it is stored."""
+    return FORMAT + b" " + value
+
+
+def without_version(key: bytes, stored: bytes) -> bytes:
+    """The reverse of ``versioned``. Errors: NotSupportedError."""
+    version, _, value = stored.partition(b" ")
+    if version != FORMAT:
+        raise NotSupportedError(f"a later release has written {key!r} of this queue: upgrade FlareDB")
+    return value

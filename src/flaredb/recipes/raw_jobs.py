@@ -12,6 +12,7 @@ from flaredb.client.runtime.clock import now_s
 from flaredb.recipes.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.claims import Claim
 from flaredb.recipes.threads import whole
+from flaredb.recipes.tries_limit import TriesLimit
 
 POLL_S = 1.0
 """How often a waiting worker looks for jobs whose claim has expired. New jobs wake it at once, except on TiKV."""
@@ -30,12 +31,12 @@ TRIES_KEPT_S = 7 * 24 * 3600
 class RawJobs:
     """See Queue."""
 
-    def __init__(self, db: SyncCalls, prefix: bytes, deadline: float, tries_max: int) -> None:
+    def __init__(self, db: SyncCalls, prefix: bytes, deadline: float, limit: TriesLimit) -> None:
         self._db = db
         self._prefix = prefix
         self._jobs, self._claims, self._wake = prefix + b"job/", prefix + b"claim/", prefix + b"wake/"
         self._deadline = deadline
-        self._tries_max = tries_max
+        self._limit = limit
         self._sweep_s = 0.0
 
     def put(self, data: bytes, delay: float) -> bytes:
@@ -48,7 +49,7 @@ class RawJobs:
             self._hint_if_used(job_id, delay)
         return job_id
 
-    def revive(self, job_id: bytes) -> None:
+    def revive(self, job_id: bytes) -> bool:
         """See Queue."""
         data = self._db.get(self._prefix + b"dead/" + job_id)
         if data is not None:
@@ -59,6 +60,7 @@ class RawJobs:
             except ClientError as error:
                 raise partial_write(error, "the job is queued again, but may still be a dead letter too") from error
             self._hint_if_used(job_id, 0)
+        return data is not None
 
     def finish(self, job_id: bytes, owner: bytes) -> None:
         """The job may have become a dead letter meanwhile."""
@@ -175,13 +177,13 @@ class RawJobs:
         if not occupy(self._db, self._claims + job_id, owner, self._deadline):
             return False
         tries_key = self._prefix + b"tries/" + job_id
-        data, earlier = self._db.get_many([self._jobs + job_id, tries_key])
+        data, earlier, limit = self._db.get_many([self._jobs + job_id, tries_key, self._limit.key])
         if data is None:  # done since the scan
             vacate(self._db, self._claims + job_id, owner)
             return False
         tries = int(earlier or 0) + 1  # only the holder of the claim counts, and a put can be repeated
         self._db.put(tries_key, b"%d" % tries, ttl=TRIES_KEPT_S, idempotent=True)
-        if tries <= self._tries_max:
+        if tries <= self._limit.of(limit):
             claims.append(Claim(job_id, data, tries, owner))
             return True
         self._db.put(self._prefix + b"dead/" + job_id, data, idempotent=True)

@@ -19,6 +19,7 @@ from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.runtime.clock import now_s
 from flaredb.recipes.aio.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.aio.tasks import whole
+from flaredb.recipes.aio.tries_limit import TriesLimit
 from flaredb.recipes.claims import Claim
 
 POLL_S = 1.0
@@ -38,12 +39,12 @@ TRIES_KEPT_S = 7 * 24 * 3600
 class RawJobs:
     """See Queue."""
 
-    def __init__(self, db: AsyncCalls, prefix: bytes, deadline: float, tries_max: int) -> None:
+    def __init__(self, db: AsyncCalls, prefix: bytes, deadline: float, limit: TriesLimit) -> None:
         self._db = db
         self._prefix = prefix
         self._jobs, self._claims, self._wake = prefix + b"job/", prefix + b"claim/", prefix + b"wake/"
         self._deadline = deadline
-        self._tries_max = tries_max
+        self._limit = limit
         self._sweep_s = 0.0
 
     async def put(self, data: bytes, delay: float) -> bytes:
@@ -56,7 +57,7 @@ class RawJobs:
             await self._hint_if_used(job_id, delay)
         return job_id
 
-    async def revive(self, job_id: bytes) -> None:
+    async def revive(self, job_id: bytes) -> bool:
         """See Queue."""
         data = await self._db.get(self._prefix + b"dead/" + job_id)
         if data is not None:
@@ -67,6 +68,7 @@ class RawJobs:
             except ClientError as error:
                 raise partial_write(error, "the job is queued again, but may still be a dead letter too") from error
             await self._hint_if_used(job_id, 0)
+        return data is not None
 
     async def finish(self, job_id: bytes, owner: bytes) -> None:
         """The job may have become a dead letter meanwhile."""
@@ -183,13 +185,13 @@ class RawJobs:
         if not await occupy(self._db, self._claims + job_id, owner, self._deadline):
             return False
         tries_key = self._prefix + b"tries/" + job_id
-        data, earlier = await self._db.get_many([self._jobs + job_id, tries_key])
+        data, earlier, limit = await self._db.get_many([self._jobs + job_id, tries_key, self._limit.key])
         if data is None:  # done since the scan
             await vacate(self._db, self._claims + job_id, owner)
             return False
         tries = int(earlier or 0) + 1  # only the holder of the claim counts, and a put can be repeated
         await self._db.put(tries_key, b"%d" % tries, ttl=TRIES_KEPT_S, idempotent=True)
-        if tries <= self._tries_max:
+        if tries <= self._limit.of(limit):
             claims.append(Claim(job_id, data, tries, owner))
             return True
         await self._db.put(self._prefix + b"dead/" + job_id, data, idempotent=True)
