@@ -1,10 +1,13 @@
 """A page assumes the index that it has seen last, and checks that with its rows. A scan asks for no spare rows."""
 
+from itertools import islice
+
 import pydantic
 import pytest
 
 import flaredb
 from flaredb.client.core.steps import AskTimestamp, AskTxnStore
+from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.tables.entry_check import have_entries
 from flaredb.client.tables.stored import Column, Layout, StoredIndex
 from flaredb.testing import MemoryDatabase
@@ -94,6 +97,25 @@ def test_a_scan_asks_for_no_rows_beyond_its_limit(store, db, limit, asked):
     store.requests.clear()
     assert list(db.scan(limit=limit)) == pairs[:limit]
     assert [request.limit for request in store.requests[1:]] == asked
+
+
+@pytest.mark.parametrize(("rows", "asked"), [(20, [64]), (64, [64]), (65, [64, 256, 1024])])
+def test_a_scan_fetches_ahead_only_once_it_has_passed_its_first_page(store, db, rows, asked, monkeypatch):
+    monkeypatch.setattr(TxnCore, "reads_ahead", False)
+    db.put_many({b"%04d" % number: b"v" for number in range(2000)})
+    store.requests.clear()
+    assert len(list(islice(db.scan(), rows))) == rows
+    assert [request.limit for request in store.requests[1:]] == asked
+
+
+def test_a_scan_of_an_index_begins_with_few_rows_if_the_last_one_was_left_early(store, index):
+    def first_list(rows):
+        store.requests.clear()
+        assert numbers(islice(index.scan("web"), rows)) == list(range(min(rows, 60)))
+        return next(each.listing.limit for each in store.requests if hasattr(each, "listing"))
+
+    list(index.scan("web"))
+    assert [first_list(rows) for rows in (20, 20, 32, 100, 100, 40, 1, 1)] == [256, 32, 32, 32, 256, 256, 256, 32]
 
 
 @pytest.mark.parametrize("version", [b"%b", b"[2,%b]"])

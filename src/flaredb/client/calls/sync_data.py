@@ -132,7 +132,7 @@ class SyncReads:
         A lone positional bound raises TypeError, as in all calls on a range: write ``prefix=`` or ``start=``.
         ``start_at`` begins the scan at a key, and ``start_after`` just after it, in the scan's direction.
 
-        Rows are fetched lazily in pages, the next page while you use the current one. Splits and moves of regions do
+        Rows are fetched lazily in pages; a long scan fetches ahead of the page that you use. Splits and moves do
         not disturb a scan. If ``end`` is None or b"", there is no upper bound. ``reverse`` returns the same rows in
         descending order. ``timeout`` applies to each page; without it, a page may take as long as it makes progress.
 

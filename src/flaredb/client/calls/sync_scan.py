@@ -16,7 +16,7 @@ _Whole = list[Any] | Deadline | None
 
 
 class SyncScan(Iterator[Any]):
-    """Iterator over the rows of a scan. Fetches the next page while the current one is used."""
+    """Iterator over the rows of a scan. Once past its first page, it fetches the next while the current one is used."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class SyncScan(Iterator[Any]):
         self._fetch, self._whole, self._has_all = fetch, whole, False
         self._cursor = cursor
         self._pending: Pending[list[Any]] | None = None
-        self._is_beginning = False
+        self._is_beginning = self._is_long = False
         self._rows: list[Any] = []
         """The rest of the current page in reverse, so that pop() returns the next row."""
 
@@ -70,8 +70,9 @@ class SyncScan(Iterator[Any]):
         self._rows, self._pending = self._reversed(rows), None
         if not rows:
             raise StopIteration
-        if not self._cursor.waits_for_reader:
+        if self._is_long and not self._cursor.waits_for_reader:  # many scans are left within their first page
             self._begin_page()
+        self._is_long = True
 
     def _reversed(self, rows: list[Any]) -> list[Any]:
         return [key for key, _ in reversed(rows)] if self._cursor.spec.projection.keys_only else rows[::-1]

@@ -26,6 +26,9 @@ ENTRIES_AT_ONCE = 1_024
 FIRST_ENTRIES = 256
 """A query that may need more than ENTRIES_AT_ONCE begins with a list of so many."""
 
+LEFT_ROWS = 32
+"""If a query without a limit was left within so many rows, the next one of that index begins with no more."""
+
 REMEMBERED_MAX = 100_000
 """A snapshot remembers so many keys to recognise a record's later entries. After that it looks at the rows."""
 
@@ -108,8 +111,10 @@ class Matches:
             self._seen = set()
         total = self._size = None if end is None else end + spare
         done = refused = 0
+        left, name = self._declared.left_scans, self._index.name if self._index else None
+        first = LEFT_ROWS if end is None and not offset and name in left else FIRST_ENTRIES
         if total != 0:
-            await self._begin(offset, end, 0 if keys_only else rows_at_once(0))
+            await self._begin(offset, end, 0 if keys_only else rows_at_once(0), first)
         while total is None or done < total:
             if is_snapshot and self._seen is not None and len(self._seen) > REMEMBERED_MAX:
                 self._seen = None
@@ -118,6 +123,8 @@ class Matches:
                 fetches = not keys_only and done >= offset and (end is None or done < end)
                 stop = offset if done < offset else end if fetches else total
             count = rows_at_once(done) if fetches else ENTRIES_AT_ONCE
+            if first == LEFT_ROWS and not done:
+                count = min(count, first)
             if stop is not None:
                 count = min(count, max(stop - done, refused * fetches))
             if not (entries := await self._next_entries(count)):
@@ -128,21 +135,26 @@ class Matches:
             found = self._matching(entries, rows)
             if returned := found[max(offset - done, 0) : None if total is None else total - done]:
                 await self._confirm_index()
-                for entry, key, row in returned:
-                    yield entry, key, b"" if keys_only else row
+                if end is None and not done:
+                    left.add(name)
+                for part in (returned[:LEFT_ROWS], returned[LEFT_ROWS:]):
+                    for entry, key, row in part:
+                        yield entry, key, b"" if keys_only else row
+                    if end is None:
+                        left.discard(name)
             done += len(found)
             if fetches:  # or many entries that do not count would each take a request
                 refused += len(entries if self._seen is None else rows) - len(found)
         await self._confirm_index()
 
-    async def _begin(self, offset: int, end: int | None, rows: int) -> None:
+    async def _begin(self, offset: int, end: int | None, rows: int, first: int) -> None:
         """Ask for the first entries, the definition and up to ``rows`` of the returned rows together."""
         reader, layout, timeout = self._reader, self._declared.layout, self._timeout
         operations, definition = reader._operations.for_call(None, timeout), layout.definition * self._is_assumed
         ranges = [each for each in self._wanted.ranges(self.stem, self._after, self._reverse) if each[1] < each[2]]
         for _, low, high in ranges:
             check_range(low, high, None, operations.options)
-        limit = self._size if self._size and self._size <= ENTRIES_AT_ONCE else FIRST_ENTRIES
+        limit = self._size if self._size and self._size <= ENTRIES_AT_ONCE else first
         skipped, can_follow = min(offset, limit), self._index is not None and not (offset and self._wanted.repeats)
         followed = min(rows, min(end or limit, limit) - skipped) if can_follow else 0
         listing = Listing(

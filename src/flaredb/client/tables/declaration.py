@@ -128,6 +128,8 @@ class Declaration(Generic[R]):
             each: StoredIndex(each, self._columns(fields, f"index {each!r}"), isinstance(fields, Unique))
             for each, fields in indexes.items()
         }
+        self.left_scans: set[str | None] = set()
+        """The indexes whose last scan without a limit was left after a few rows."""
         self.confirmed: Definition | None = None
         """The last stored definition that this program could use."""
         self.versions = Versions(version, {} if upgrades is None else upgrades, self.key)

@@ -150,7 +150,7 @@ def test_a_scan_with_a_limit_fetches_no_more(large, limit, step, requests, rever
     assert len(client.scans) == requests
 
 
-@pytest.mark.parametrize(("used", "fetched", "checked"), [(3, 320, 320), (320, 320, 320), (321, 10_000, 1_000)])
+@pytest.mark.parametrize(("used", "fetched", "checked"), [(3, 64, 64), (320, 320, 320), (321, 10_000, 1_000)])
 def test_rows_that_are_fetched_ahead_are_no_reads_of_the_transaction(large, used, fetched, checked):
     client = Far(large, range(500, 10_000, 500))
     txn = client.transaction()
