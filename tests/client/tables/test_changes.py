@@ -155,12 +155,28 @@ def test_entries_that_an_interrupted_drop_has_left_are_never_used_and_go_later(d
     with monkeypatch.context() as patch, suppress(Killed):
         patch.setattr(db, "delete_range", lambda *_, **__: kill(None))
         new.drop_index("by_state")
-    assert db.count() == 1 + 6 + 6
+    assert db.count(prefix=pack(("table", "issues", "index"))) == 6
     new.delete(("web", 0))
     new.build_indexes()
     assert new.index("by_state").count() == 5
     assert db.count() == 1 + 5 + 5
     assert [new.drop_index("by_state"), new.drop_index("by_state")] == [True, False]
+
+
+@pytest.mark.parametrize("is_upgrade", [False, True])
+def test_the_entries_of_a_dropped_index_go_although_nothing_is_left_to_build(db, old, is_upgrade, monkeypatch):
+    declare(db, BY_STATE).build_indexes()
+    if is_upgrade:
+        fields = dict.fromkeys(["slug", "state", "created", "labels", "votes"])
+        old = db.table("issues", Short, key=("project", "number"), version=2, upgrades={2: fields})
+        old.delete(("web", 0))
+    else:
+        with monkeypatch.context() as patch, suppress(Killed):
+            patch.setattr(db, "delete_range", lambda *_, **__: kill(None))
+            old.drop_index("by_state")
+    assert db.count(prefix=pack(("table", "issues", "index"))) == 6
+    old.build_indexes()
+    assert db.count() == 1 + 6  # after the upgrade, the earlier definition stands for the deleted row
 
 
 def test_a_table_is_dropped_although_it_is_larger_than_a_transaction():

@@ -312,9 +312,9 @@ with flaredb.open(sys.argv[1], timeout=300) as db:
 
 
 @contextmanager
-def beside_the_last_release(tmp_path):
+def beside_the_last_release(tmp_path, url=None):
     """Yields a database, and a function that evaluates an expression in a program of that release."""
-    source, shop = environment_of(LAST, tmp_path)["PYTHONPATH"], tmp_path / "shop"
+    source, shop = environment_of(LAST, tmp_path)["PYTHONPATH"], url or tmp_path / "shop"
     with flaredb.open(shop, timeout=HANG_S) as db, running("-c", FORMER, shop, source, ROOT) as former:
 
         def ask(code):

@@ -52,6 +52,28 @@ def test_a_page_takes_one_request(store, index, project, found):
     assert len(store.requests) == 1
 
 
+class Plain(pydantic.BaseModel):
+    project: str
+    number: int
+    slug: str
+
+
+class Validated(Plain):
+    slug: str = pydantic.Field(max_length=9)
+
+
+@pytest.mark.parametrize("kind", [Plain, Validated, Issue])
+@pytest.mark.parametrize("rows", [0, 150])
+def test_a_build_with_nothing_to_do_takes_one_request(store, db, kind, rows):
+    declare(db, {}, kind).put_many(kind(project="web", number=n, slug=str(n)) for n in range(rows))
+    declare(db, INDEXES if kind is Issue else {}, kind).build_indexes()
+    declare(db, {"slug": INDEXES["slug"], "gone": "slug"}, kind).build_indexes()
+    declare(db, {}, kind).drop_index("gone")
+    store.requests.clear()
+    declare(db, {"slug": INDEXES["slug"]}, kind).build_indexes()
+    assert len(store.requests) == 1
+
+
 @pytest.mark.parametrize("has_cursor", [False, True])
 @pytest.mark.parametrize("is_swept", [False, True])
 def test_a_page_notices_that_its_index_was_built_again(db, index, is_swept, has_cursor):

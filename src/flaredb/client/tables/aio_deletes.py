@@ -71,11 +71,31 @@ class RangeDeletes(Query[R]):
         async def work(txn: Transaction) -> int:
             await follow_abandoned(txn)
             with Deletion(txn).all_or_none() as deletion:
-                async for keys in self._keys(txn, query, None):
-                    await self._delete_all(txn, keys, deletion, wanted)
+                if everything and self._index is None and await self._may_empty(txn):
+                    await self._empty(txn, deletion)
+                else:
+                    async for keys in self._keys(txn, query, None):
+                        await self._delete_all(txn, keys, deletion, wanted)
             return deletion.rows
 
         return await self._transact(work, timeout)
+
+    async def _may_empty(self, txn: Transaction) -> bool:
+        """Whether all rows and all entries can go as two ranges, of which either may be deleted key by key.
+
+        Only a serializable transaction notices a new key in such a range. And the batch of a build fails only if its
+        very entries are deleted, which may not exist yet.
+        """
+        if txn._operations.txn.reads is None or (data := await txn.get(self._declared.layout.definition)) is None:
+            return False
+        definition = self._declared.definition(data)  # another one if this delete raises the version
+        return definition == self._declared.layout.parse(data) and all(index.ready for index in definition.indexes)
+
+    async def _empty(self, txn: Transaction, deletion: Deletion) -> None:
+        layout = self._declared.layout
+        deletion.rows = await txn.count(*span(layout.rows))
+        for stem in (layout.rows, layout.below("index")) if deletion.rows else ():
+            await txn.delete_range(*span(stem))
 
     async def _delete_in_batches(
         self, query: Selection, follow_abandoned: Callable[[Transaction], Awaitable[None]], timeout: Timeout

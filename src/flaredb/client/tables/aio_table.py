@@ -9,7 +9,7 @@ from typing import Any, TypeVar, overload
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.txn.commit.outside_writes import repeatable
 from flaredb.client.tables.aio_check import check_table
-from flaredb.client.tables.aio_jobs import BATCH_ROWS, Jobs
+from flaredb.client.tables.aio_jobs import BATCH_ROWS, BUILD_ROWS, Jobs
 from flaredb.client.tables.aio_reads import TableReads
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.aio_trial import Trial
@@ -124,7 +124,7 @@ class Table(TableWrites[R]):
 
     # ------------------------------------------------------------ changes while others write
 
-    async def build_indexes(self, *, batch: int = BATCH_ROWS, progress: OnProgress | None = None) -> None:
+    async def build_indexes(self, *, batch: int = BUILD_ROWS, progress: OnProgress | None = None) -> None:
         """Create or upgrade the table, and build the declared indexes that it lacks. Returns when all can be used.
 
         It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is

@@ -326,6 +326,8 @@ class Layout:
         self.definition = self.below("definition")
         self.rows = self.below("row")
         self.rows_end = self.rows + b"\xff"
+        self.retired = self.below("retired")
+        """Exists while a dropped index may have entries. It sorts just before the jobs of rewrites and the rows."""
 
     def below(self, *parts: Any) -> bytes:
         """The stored key that has these parts after the table's name."""

@@ -6,7 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import ConflictError, TableError
-from flaredb.client.tables.stored import FORMAT, Definition, Layout, StoredIndex, shown_key, span, version_of
+from flaredb.client.tables.stored import FORMAT, Definition, Job, Layout, StoredIndex, shown_key, span, version_of
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.tuples import unpack
 
@@ -20,7 +20,9 @@ def store_definition(txn: Transaction, layout: Layout, old: Definition, new: Def
         txn.put(layout.below("earlier", old.version), data)
     txn.put(layout.definition, data := msgspec.json.encode(new))
     kept = {(index.name, index.version) for index in new.indexes}
-    txn.delete_many(layout.below("build", i.name) for i in old.indexes if (i.name, i.version) not in kept)
+    if gone := [index.name for index in old.indexes if (index.name, index.version) not in kept]:
+        txn.delete_many(layout.below("build", name) for name in gone)
+        txn.put(layout.retired, msgspec.json.encode(Job()))
     return layout.parse(data)
 
 

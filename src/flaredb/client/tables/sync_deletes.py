@@ -71,11 +71,31 @@ class RangeDeletes(Query[R]):
         def work(txn: Transaction) -> int:
             follow_abandoned(txn)
             with Deletion(txn).all_or_none() as deletion:
-                for keys in self._keys(txn, query, None):
-                    self._delete_all(txn, keys, deletion, wanted)
+                if everything and self._index is None and self._may_empty(txn):
+                    self._empty(txn, deletion)
+                else:
+                    for keys in self._keys(txn, query, None):
+                        self._delete_all(txn, keys, deletion, wanted)
             return deletion.rows
 
         return self._transact(work, timeout)
+
+    def _may_empty(self, txn: Transaction) -> bool:
+        """Whether all rows and all entries can go as two ranges, of which either may be deleted key by key.
+
+        Only a serializable transaction notices a new key in such a range. And the batch of a build fails only if its
+        very entries are deleted, which may not exist yet.
+        """
+        if txn._operations.txn.reads is None or (data := txn.get(self._declared.layout.definition)) is None:
+            return False
+        definition = self._declared.definition(data)  # another one if this delete raises the version
+        return definition == self._declared.layout.parse(data) and all(index.ready for index in definition.indexes)
+
+    def _empty(self, txn: Transaction, deletion: Deletion) -> None:
+        layout = self._declared.layout
+        deletion.rows = txn.count(*span(layout.rows))
+        for stem in (layout.rows, layout.below("index")) if deletion.rows else ():
+            txn.delete_range(*span(stem))
 
     def _delete_in_batches(
         self, query: Selection, follow_abandoned: Callable[[Transaction], None], timeout: Timeout

@@ -99,6 +99,9 @@ class Rows(Generic[R]):
     converts = False
     """The rows come from another class, so the recorded kinds of datetimes do not bind them."""
 
+    locks_rows = True
+    """A build needs no locks: whoever changes a row writes or locks all its entries in an index that is not ready."""
+
     needs_rewrite = False
     """``read`` has replaced the definition for a job, which must now save all rows."""
 
@@ -113,7 +116,7 @@ class Rows(Generic[R]):
         txn, layout, declared = self._txn, self._layout, self._declared
         wanted = [key for key in keys if key not in self.changes]
         names = [layout.rows + key for key in wanted]
-        txn.lock(*names)
+        txn.lock(*(names if self.locks_rows else ()))
         txn._operations.core.stable_keys.note(layout.definition, layout.rows_end)
         stored, *found = txn.get_many([layout.definition, *names])
         if stored is None:

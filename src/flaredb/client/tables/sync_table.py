@@ -13,7 +13,7 @@ from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
 from flaredb.client.tables.sync_check import check_table
-from flaredb.client.tables.sync_jobs import BATCH_ROWS, Jobs
+from flaredb.client.tables.sync_jobs import BATCH_ROWS, BUILD_ROWS, Jobs
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.tables.sync_trial import Trial
@@ -124,7 +124,7 @@ class Table(TableWrites[R]):
 
     # ------------------------------------------------------------ changes while others write
 
-    def build_indexes(self, *, batch: int = BATCH_ROWS, progress: OnProgress | None = None) -> None:
+    def build_indexes(self, *, batch: int = BUILD_ROWS, progress: OnProgress | None = None) -> None:
         """Create or upgrade the table, and build the declared indexes that it lacks. Returns when all can be used.
 
         It continues where an interrupted call stopped, and any number of programs may call it at once. ``progress`` is
