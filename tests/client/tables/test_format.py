@@ -165,8 +165,8 @@ def test_declared_places_are_stored(db):
 
 def test_a_later_format_is_refused(db):
     fill(db)
-    db.put(pack(("table", "sales", "definition")), b'{"format": 3}')
+    db.put(pack(("table", "sales", "definition")), b'{"format": 4}')
     sales = db.table("sales", Sale, key="id")
     for call in (lambda: sales.put(SALES[0]), lambda: sales.get(0), sales.check, lambda: sales.drop_index("all")):
-        with pytest.raises(TableError, match=r"format 3, .* upgrade the client"):
+        with pytest.raises(TableError, match=r"format 4, .* upgrade the client"):
             call()

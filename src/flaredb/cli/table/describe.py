@@ -81,7 +81,7 @@ async def show(call: Call, name: str, view: bytes | None) -> None:
         "key": [column.name for column in stored.key],
         "fields": fields,
         "indexes": [
-            {"name": each.name, "fields": [c.name for c in each.columns], "unique": each.unique, "ready": each.ready}
+            {"name": each.name, "fields": [c.label for c in each.columns], "unique": each.unique, "ready": each.ready}
             for each in stored.indexes
         ],
         "upgrades": stored.upgrades,

@@ -23,7 +23,7 @@ from flaredb.cli.terminal import echo, visible
 from flaredb.client.tables import stored
 from flaredb.client.tables.aio_reads import Query
 from flaredb.client.tables.stored import Field, Row, described
-from flaredb.client.tables.untyped import StoredTable, VersionedRow, column_names, text_of
+from flaredb.client.tables.untyped import StoredTable, VersionedRow, column_names, scalar_of, text_of
 
 HEAD_ROWS = 100
 """A scan has columns for the fields of the class, and for those of its first rows."""
@@ -194,7 +194,8 @@ def _values(columns: tuple[stored.Column, ...], words: Sequence[str]) -> tuple[A
     values = []
     for column, word in zip(columns, words, strict=False):
         try:
-            values.append(Cells(Spelling(".", has_options=False)).of_json(Field(column.name, column.type), word))
+            cells, field = Cells(Spelling(".", has_options=False)), Field(column.label, column.type)
+            values.append(scalar_of(word) if column.type == stored.JSON else cells.of_json(field, word))
         except ValueError as error:
             raise click.UsageError(f'"{word}" does not fit the field {column}: it {error}') from None
     return tuple(values)

@@ -23,6 +23,7 @@ from flaredb.client.tables.aio_trial import Purpose, require_trial
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.filling import filled
+from flaredb.client.tables.nested import unindexed_defaults
 from flaredb.client.tables.stored import (
     Definition,
     Room,
@@ -121,7 +122,7 @@ class Rows(Generic[R]):
         stored, *found = await txn.get_many([layout.definition, *names])
         if stored is None:
             is_empty = not await txn.count(*span(layout.rows))  # a delete of a range around it may have left rows
-            stored = msgspec.json.encode(declared.new_definition(txn.start_ts, is_empty))
+            stored = declared.new_definition(txn.start_ts, is_empty).encoded()
             await txn.put(layout.definition, stored)
         upgraded = (declared.overriding if purpose == "redefine" else declared.definition)(stored, txn.start_ts)
         self.definition = self._saved = layout.parse(stored)
@@ -245,9 +246,9 @@ class Rows(Generic[R]):
                     "call build_indexes() before rows are written"
                 )
             for column in index.columns:
-                if column.derived and all(field.name != column.name for field in declared.fields):
+                if column.derived and not declared.has_field(column):
                     raise TableError(
-                        f"a newer class computes the field {column.name} for the index {index.name!r} of table "
+                        f"a newer class computes the field {column.label} for the index {index.name!r} of table "
                         f"{name!r}, so a class that lacks this field cannot write rows"
                     )
         pairs = {key: (each.old, each.new) for key, each in self.changes.items()}
@@ -278,7 +279,7 @@ class Rows(Generic[R]):
         if built is not None:  # the build may have changed its fields, which complete indexes can have too
             names = {column.name for column in built.columns}
             indexes = (built, *(each for each in indexes if each.ready and any(c.name in names for c in each.columns)))
-        defaults = defaults_of(indexes)
+        defaults, unindexed = defaults_of(indexes), unindexed_defaults(self.definition)
         puts: defaultdict[Any, dict[bytes, bytes]] = defaultdict(dict)
         deletes: set[bytes] = set()
         released: set[tuple[bytes, bytes]] = set()
@@ -286,8 +287,8 @@ class Rows(Generic[R]):
         room = Room(client_of(self._txn).options.transaction_bytes_max)
         for key, change in self.changes.items():
             name, row = layout.rows + key, change.new
-            if defaults and row and change.version is None:
-                row = self._declared.completed(key, row, defaults)
+            if (defaults or unindexed) and row and change.version is None:
+                row = filled(self._declared.completed(key, row, defaults), unindexed)
             if row is not None and change.old is None and change.version is None:  # a new row: nothing to compare
                 pairs = puts[change.ttl]
                 pairs[name] = encode_row(self.definition.version, row)
@@ -309,9 +310,10 @@ class Rows(Generic[R]):
             for index in indexes:
                 is_left_out, taken_bytes = change.version is not None and not index.ready, room.taken_bytes
                 new = set() if row is None or is_left_out else set(layout.entries(index, key, row, room))
-                old = set(
-                    layout.entries_if_any(index, key, change.old, None if index.ready else Room(room.limit_bytes))
-                )
+                before = change.old
+                if index.is_nested and index.ready and before and change.data:  # without the defaults of a read
+                    before = layout.row(key, change.data)
+                old = set(layout.entries_if_any(index, key, before, None if index.ready else Room(room.limit_bytes)))
                 added = new - old if index.ready and keeps_expiry and not change.repairs else new
                 if room.taken_bytes > taken_bytes:
                     kept |= new - added

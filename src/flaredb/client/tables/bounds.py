@@ -12,7 +12,7 @@ from typing import Any
 
 from flaredb.client.core.limits import prefix_end
 from flaredb.client.tables.declaration import Declaration, as_tuple
-from flaredb.client.tables.stored import Column, span
+from flaredb.client.tables.stored import JSON, Column, span
 from flaredb.tuples import pack, pack_part, unpack_leading
 from flaredb.txn.listing import HeadedRange, Position
 
@@ -96,12 +96,12 @@ class Bounds:
     def _note_time(self, stem: bytes, column: Column, bound: datetime) -> None:
         given, stored, other = ("naive", "aware", _AWARE) if bound.utcoffset() is None else ("aware", "naive", _NAIVE)
         self.incomparable[stem + other] = (
-            f"table {self._table!r} has {stored} datetimes in the field {column.name}, which cannot be compared with "
+            f"table {self._table!r} has {stored} datetimes in the field {column.label}, which cannot be compared with "
             f"the {given} bound {bound}"
         )
 
     def _beginning(self, column: Column, text: str | bytes) -> bytes:
-        if not isinstance(text, {"str": str, "bytes": bytes, "utf8": bytes}.get(column.type, ())):
+        if not isinstance(text, {"str": str, JSON: str, "bytes": bytes, "utf8": bytes}.get(column.type, ())):
             raise TypeError(
                 f"table {self._table!r}: startswith needs text for a field of text, or bytes for one of bytes, not "
                 f"{text!r:.80} for the field {column}"

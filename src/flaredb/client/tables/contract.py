@@ -160,8 +160,12 @@ def unenforced(stored: Definition, declared: Iterable[StoredIndex]) -> list[Stor
     if not (unique := [index for index in declared if index.unique]):
         return []
     distinct = (stored.key, *(index.columns for index in stored.indexes if index.ready and index.unique))
-    enforced = [{(column.name, column.each) for column in columns} for columns in distinct]
-    return [index for index in unique if not any(map({(c.name, c.each) for c in index.columns}.issuperset, enforced))]
+    enforced = [{(column.label, column.name, column.each) for column in columns} for columns in distinct]
+    return [
+        index
+        for index in unique
+        if not any(map({(c.label, c.name, c.each) for c in index.columns}.issuperset, enforced))
+    ]
 
 
 def _pairs(stored: Definition, fields: tuple[Field, ...]) -> list[tuple[Field, Field]]:

@@ -6,7 +6,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Generic, TypeVar
 
 import msgspec
@@ -29,9 +29,9 @@ from flaredb.client.tables.fields import (
     zones_in,
 )
 from flaredb.client.tables.filling import filled
+from flaredb.client.tables.nested import NestedField, is_derived, is_known
 from flaredb.client.tables.records import RecordType, record_type, suggestion
 from flaredb.client.tables.stored import (
-    FORMAT,
     Column,
     Defaults,
     Definition,
@@ -118,7 +118,11 @@ class Declaration(Generic[R]):
         self.layout = Layout(prefix, name)
         self.records = record_type(kind)
         self.has_plain_key = isinstance(key, str)
+        self._nested: dict[str, NestedField] = {}
+        """By the text of their columns."""
         self.key = self._columns(key, "the key")
+        if self._nested:
+            raise ValueError("the key must consist of the record's own fields: only an index can have nested ones")
         if any(column.each for column in self.key):
             raise ValueError("a row has one key: only an index can have Each")
         self._key_attributes = (key,) if isinstance(key, str) else key
@@ -130,6 +134,8 @@ class Declaration(Generic[R]):
         }
         self.left_scans: set[str | None] = set()
         """The indexes whose last scan without a limit was left after a few rows."""
+        self._serialized = [each for each in self._nested.values() if each.has_serializers]
+        self._has_hooks = self.records.has_hooks or any(each.has_hooks for each in self._nested.values())
         self.confirmed: Definition | None = None
         """The last stored definition that this program could use."""
         self.versions = Versions(version, {} if upgrades is None else upgrades, self.key)
@@ -142,7 +148,7 @@ class Declaration(Generic[R]):
         """The last result of ``ready_index`` for each name."""
         self.seen_zones: dict[tuple[int, int, str], str] = {}
         """The kinds of datetimes that rows have shown, by the table's id, its version and the field."""
-        self._derives: dict[str, bool] = {}
+        self._derives: dict[str, bool | None] = {}
         self._former_names: dict[str, str] = {}
         self._replaced: tuple[list[str], list[str]] = [], []
         """The required fields that the class lacks, and the new ones that it has instead."""
@@ -171,23 +177,36 @@ class Declaration(Generic[R]):
 
     def own_type(self, column: Column) -> type | None:
         """A value of exactly this type in a query is its own part of a key."""
-        return None if self.records._has_serializers else column.own_type
+        return None if self.records._has_serializers or column.path else column.own_type
 
     def _columns(self, given: Any, what: str) -> tuple[Column, ...]:
         fields = given.fields if isinstance(given, Unique) else (given,) if isinstance(given, str | Each) else given
         if not isinstance(fields, tuple | list) or not fields:
             raise TypeError(f"{what} must be the name of a field, or a tuple of names, not {given!r}")
-        column = self.records.column
+        column = self._column
         columns = tuple(column(each.field, True) if isinstance(each, Each) else column(each, False) for each in fields)
-        if len({column.name for column in columns}) < len(columns) or sum(column.each for column in columns) > 1:
+        if len(set(map(str, columns))) < len(columns) or sum(column.each for column in columns) > 1:
             raise ValueError(f"{what} can have each field once, and at most one Each")
         return columns
+
+    def _column(self, name: Any, each: bool) -> Column:
+        if not isinstance(name, str) or "." not in name or name in self.records._fields:
+            return self.records.column(name, each)
+        nested = NestedField(self.records, name.split("."), each)
+        self._nested[str(nested.column)] = nested
+        return nested.column
+
+    def has_field(self, column: Column) -> bool:
+        """True if the class has the field of a stored column."""
+        if column.path:
+            return str(column) in self._nested or is_known(self.records, column)
+        return any(field.name == column.name for field in self.fields)
 
     def new_definition(self, now: int, is_empty: bool = True) -> Definition:
         """The definition of a table that has none at the timestamp ``now``. Without rows, its indexes are complete."""
         indexes = tuple(replace(index, version=now, ready=is_empty) for index in self.indexes.values())
         version, upgrades = self.versions.current, tuple(self.versions.declared.values())
-        return Definition(1 if version == 1 else FORMAT, self.key, indexes, version, now, self.fields, True, upgrades)
+        return Definition(min(version, 2), self.key, indexes, version, now, self.fields, True, upgrades)
 
     def definition(self, data: bytes | None, now: int = 0) -> Definition:
         """The stored definition at this program's version, or that of an empty table.
@@ -385,14 +404,16 @@ class Declaration(Generic[R]):
 
     def newly_derived(self, definition: Definition, row: Row) -> set[str]:
         """The indexed fields that the class computes, unknown to the definition. ``row``: one of the class."""
-        if not self.records.has_hooks:
+        if not self._has_hooks:
             return set()
         columns = [c for index in definition.indexes for c in index.columns if not c.derived and c.name in row]
-        for column in columns:
-            if column.name not in self._derives:
+        names = [column.label for column in columns]
+        for name, column in zip(names, columns, strict=True):
+            if self._derives.get(name) is None:
                 is_key = any(column.name == each.name for each in self.key)
-                self._derives[column.name] = not is_key and self.records.derives(column, row)
-        return {column.name for column in columns if self._derives[column.name]}
+                derives = partial(is_derived, self.records) if column.path else self.records.derives
+                self._derives[name] = not is_key and self.has_field(column) and derives(column, row)
+        return {name for name in names if self._derives[name]}
 
     def index(self, name: str) -> StoredIndex:
         """A declared index. Errors: ValueError."""
@@ -451,20 +472,26 @@ class Declaration(Generic[R]):
                 "in a tuple"
             )
         try:
-            return tuple(map(self.records.part, columns, values, strict=False))
+            return tuple(map(self._part if self._nested else self.records.part, columns, values, strict=False))
         except TypeError as error:
             raise TypeError(f"table {self.layout.name!r}: {error}") from None
+
+    def _part(self, column: Column, value: Any) -> Any:
+        return self._nested[str(column)].part(value) if column.path else self.records.part(column, value)
 
     def row(self, record: R | None) -> Row:
         """The row of a record. Errors: TypeError; CodecError if data would be lost."""
         if record is None:
             raise TypeError("a record is needed, not None: a function must return the changed record")
         try:
-            return filled(self.records.row(record), self.records.explicit)
+            row = filled(self.records.row(record), self.records.explicit)
+            for nested in self._serialized:
+                nested.check(self.records._read_row(row), row)
+            return row
         except (TypeError, CodecError) as error:
             key = ", ".join(repr(self.records.value_in(record, column)) for column in self.key)
-            row = f"row ({key:.200}) of " * isinstance(record, self.records.kind)
-            error.args = (f"{row}table {self.layout.name!r}: {error}",)
+            which = f"row ({key:.200}) of " * isinstance(record, self.records.kind)
+            error.args = (f"{which}table {self.layout.name!r}: {error}",)
             raise
 
     def completed(self, key: bytes, row: Row, defaults: Row) -> Row:

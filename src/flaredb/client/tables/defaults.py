@@ -161,7 +161,8 @@ def with_stored_defaults(index: StoredIndex, fields: tuple[Field, ...]) -> Store
     """The index whose columns give a row what it reads as, if it lacks their fields."""
     first = {(f.name, f.type, f.each): f.first_default for f in fields if f.first_default is not UNSET}
     columns = (
-        c if c.derived else replace(c, default=first.get((c.name, c.type, c.each), c.default)) for c in index.columns
+        c if c.derived or c.path else replace(c, default=first.get((c.name, c.type, c.each), c.default))
+        for c in index.columns
     )
     return replace(index, columns=tuple(columns))
 

@@ -29,7 +29,7 @@ def entries_of_all(index: StoredIndex, stem: bytes, keys: Iterable[bytes], colum
     """The entry of each row. ``columns``: their values. Errors: TypeError, ValueError, also for an unusual entry."""
     made: Iterable[bytes] = repeat(stem)
     for column, values in zip(index.columns, columns, strict=True):
-        if column.each or (index.unique and None in values):
+        if column.each or column.path or (index.unique and None in values):
             raise ValueError("see Layout.entries")
         made = map(add, made, packed_column(column, values), strict=False)
     return list(made if index.unique else map(add, made, keys, strict=False))

@@ -8,6 +8,7 @@ from flaredb.client.core.errors import CodecError, TransactionTooLargeError
 from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.core.txn.state.read_view import Changes
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.nested import unindexed_defaults
 from flaredb.client.tables.stored import Room, Row, defaults_of, encode_row
 
 
@@ -20,6 +21,8 @@ def guess_new(
     """
     layout, stored = declared.layout, declared.assumed
     if stored is None or declared.newly_derived(definition := layout.parse(stored), next(iter(given.values()))):
+        return None
+    if unindexed_defaults(definition):
         return None
     rows, defaults = given, defaults_of(definition.indexes)
     try:

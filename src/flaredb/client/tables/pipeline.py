@@ -122,7 +122,7 @@ class Spool[T]:
             is_unique, names = index.unique and index.ready, {column.name for column in index.columns}
             made: list[tuple[bytes, bytes, int]] = []
             for at, (key, row, size_bytes) in enumerate(rows):
-                if (is_unique or size_bytes > SMALL_ROW_BYTES) and names <= row.keys():
+                if (is_unique or index.is_nested or size_bytes > SMALL_ROW_BYTES) and names <= row.keys():
                     try:
                         entries = layout.entries(index, key, row, Room(self.limits.transaction_bytes_max))
                         made += [(*check_pair(entry, key, self.limits), at) for entry in entries]

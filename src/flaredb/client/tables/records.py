@@ -188,13 +188,18 @@ class RecordType(Generic[R]):
         if each:
             infos = [item for info in infos for item in _alternatives(getattr(info, "item_type"))]  # noqa: B009
         names = {found for info in infos for found in self._type_names(info)}
+        self._columns[name] = Column(field.stored_name, self.key_type(names, where), each, self._default(field))
+        return self._columns[name]
+
+    @staticmethod
+    def key_type(names: set[str], where: str) -> str:
+        """The type of a column whose values have these types. Errors: TypeError."""
         if len(names) != 1 or not names <= {*TYPES, "utf8"}:
             raise TypeError(
                 f"{where} cannot be part of a key: it needs exactly one of the types {', '.join(TYPES)}, or an enum "
                 "of one, and may also be None"
             )
-        self._columns[name] = Column(field.stored_name, names.pop(), each, self._default(field))
-        return self._columns[name]
+        return names.pop()
 
     @property
     def has_hooks(self) -> bool:

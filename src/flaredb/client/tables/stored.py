@@ -25,8 +25,11 @@ from flaredb.model.table_keys import values_of as values_of
 from flaredb.tuples import pack, pack_part
 from flaredb.values.formats import TIMES
 
-FORMAT = 2
-"""A table has format 1 until a second version of its class is declared."""
+FORMAT = 3
+"""A table has format 1 until a second version of its class is declared, and 3 only while it has a nested index."""
+
+JSON = "json"
+"""The type of a field that has none of TYPES, and of a nested column whose values have no declared type."""
 
 VERSION = "flaredb_version"
 """The column of files for the version of a row. Only tables whose version is above 1 have it."""
@@ -56,6 +59,28 @@ _VERSIONED = msgspec.json.Decoder(tuple[int, Row])
 _VERSIONED_JSON = msgspec.json.Decoder(tuple[int, msgspec.Raw])
 
 
+class Step(Struct, frozen=True, omit_defaults=True):
+    """A field or a key on the way from a row to a nested value."""
+
+    name: str
+    default: Any = UNSET
+    """What an object has that lacks it; UNSET if only a class can tell. Entries rely on it, so it never changes."""
+
+    aliases: tuple[str, ...] = ()
+    """Where the class looks if an object lacks ``name``."""
+
+    def value_in(self, outer: Any) -> Any:
+        """None if ``outer`` is no object. Errors: TypeError."""
+        if type(outer) is not dict:
+            return None
+        for name in (self.name, *self.aliases):
+            if name in outer:
+                return outer[name]
+        if self.default is UNSET:
+            raise TypeError(f"it lacks the field {self.name}, which has no constant default")
+        return self.default
+
+
 class Column(Struct, frozen=True, omit_defaults=True):
     """A field in a primary key or an index."""
 
@@ -70,8 +95,22 @@ class Column(Struct, frozen=True, omit_defaults=True):
     derived: bool = False
     """The class computes the field from others, so a writer that does not know it would leave it stale."""
 
+    path: tuple[Step, ...] = ()
+    """Of a nested value, from the row's field ``name`` on. ``type`` and ``each`` then describe that value."""
+
     def __str__(self) -> str:
-        return f"{'each ' * self.each}{self.name}: {self.type}"
+        names = (f'"{step.name}"' if "." in step.name else step.name for step in self.path or (self,))
+        return f"{'each ' * self.each}{'.'.join(names)}: {self.type}"
+
+    @property
+    def label(self) -> str:
+        """The name, or the whole path."""
+        return ".".join([step.name for step in self.path]) or self.name
+
+    @property
+    def is_required(self) -> bool:
+        """A row that lacks the field ``name`` has no entry, and cannot be written."""
+        return (self.path[0] if self.path else self).default is UNSET
 
     @property
     def own_type(self) -> Any:
@@ -81,28 +120,40 @@ class Column(Struct, frozen=True, omit_defaults=True):
     def part(self, value: Any) -> Any:
         """The part of a key for a value in a row or a query. Equal values have equal parts. Errors: TypeError."""
         plain = value.value if isinstance(value, Enum) else value
+        typed: Any
         if plain is None:
             return None
         if self.type == "utf8" and isinstance(plain, str):
             return plain.encode()
         try:
-            typed: Any = msgspec.convert(plain, TYPES.get(self.type, bytes))
+            if self.type == JSON:
+                typed = msgspec.convert(plain, str | bool | int | float)
+                return typed if isinstance(typed, str | bool) else _decimal_part(Decimal(repr(typed)))
+            typed = msgspec.convert(plain, TYPES.get(self.type, bytes))
             return _decimal_part(typed) if self.type == "decimal" else typed + 0.0 if self.type == "float" else typed
         except ValueError as error:
             raise TypeError(f"{value!r:.80} does not fit the field {self} ({error})") from None
 
+    def value(self, row: Row) -> Any:
+        """What a row has in the field. With ``each``, the lists on a path become one. Errors: TypeError."""
+        value: Any = row
+        for step in self.path or (Step(self.name),):
+            if self.each and type(value) is list:
+                value = [one for each in map(step.value_in, value) for one in (each if type(each) is list else (each,))]
+            else:
+                value = step.value_in(value)
+        return value
+
     def parts(self, row: Row) -> list[Any]:
         """The parts for a row: one, or one for each item. Errors: TypeError."""
-        if self.name not in row:
-            raise TypeError(f"it lacks the field {self.name}, which has no constant default")
-        value = row[self.name]
+        value = row[self.name] if self.name in row and not self.path else self.value(row)
         if self.each and not isinstance(value, list | None):
-            raise TypeError(f"the field {self.name} must be a list")
+            raise TypeError(f"the field {self.label} must be a list")
         return [self.part(item) for item in value or ()] if self.each else [self.part(value)]
 
     def packed(self, row: Row) -> bytes:
         """The packed part for a row. Pre: not ``each``. Errors: TypeError, ValueError."""
-        value = row.get(self.name)
+        value = self.value(row) if self.path else row.get(self.name)
         return pack_part(value if type(value) is _OWN_PARTS.get(self.type) else self.parts(row)[0])
 
 
@@ -232,6 +283,11 @@ class StoredIndex(Struct, frozen=True):
     def __str__(self) -> str:
         return f"{'unique ' * self.unique}{described(self.columns)}"
 
+    @property
+    def is_nested(self) -> bool:
+        """True if a column has a path."""
+        return any([column.path for column in self.columns])  # noqa: C419 - see Definition.index
+
 
 class Definition(Struct, frozen=True, omit_defaults=True):
     """The definition of a table. Every write depends on it."""
@@ -262,18 +318,23 @@ class Definition(Struct, frozen=True, omit_defaults=True):
         return None
 
     def with_derived(self, names: set[str]) -> Definition:
-        """The definition in which the indexed fields of these names are derived."""
+        """The definition in which the columns with these labels are derived."""
 
         def marked(column: Column) -> Column:
-            return replace(column, default=UNSET, derived=True) if column.name in names else column
+            return replace(column, default=UNSET, derived=True) if column.label in names else column
 
         indexes = tuple(replace(index, columns=tuple(map(marked, index.columns))) for index in self.indexes)
         return replace(self, indexes=indexes)
 
+    def encoded(self) -> bytes:
+        """The stored value, in the earliest format that can hold it."""
+        is_nested = True in [index.is_nested for index in self.indexes]
+        return msgspec.json.encode(replace(self, format=FORMAT if is_nested else min(self.version, 2)))
+
     def encoded_with(self, name: str, index: StoredIndex | None) -> bytes:
         """The stored value, with ``index`` in place of the one of this name."""
         others = tuple(each for each in self.indexes if each.name != name)
-        return msgspec.json.encode(replace(self, indexes=(*others, index) if index else others))
+        return replace(self, indexes=(*others, index) if index else others).encoded()
 
 
 class Job(Struct):
@@ -373,8 +434,8 @@ class Layout:
             for column in index.columns:
                 if column.each:
                     return self._entries_of_items(index, key, row, entry, room)
-                entry += column.packed(row)
-                is_unique = is_unique and row[column.name] is not None
+                entry += (part := column.packed(row))
+                is_unique = is_unique and part != _NONE
             return [entry if is_unique else entry + key]
         except TransactionTooLargeError:
             raise
@@ -388,11 +449,11 @@ class Layout:
         at, listed = next((at, column) for at, column in enumerate(index.columns) if column.each)
         tail = b"".join([column.packed(row) for column in index.columns[at + 1 :]])
         items = dict.fromkeys(map(pack_part, listed.parts(row)))
-        is_unique = index.unique and all(row[column.name] is not None for column in index.columns)
+        is_unique = index.unique and all(column.value(row) is not None for column in index.columns)
         end = tail if is_unique else tail + key
         if room is not None:
             size_bytes = len(items) * (len(head) + len(end) + len(key) + PAIR_OVERHEAD_BYTES) + sum(map(len, items))
-            room.take(size_bytes, self, key, listed.name)
+            room.take(size_bytes, self, key, listed.label)
         return [head + item + (tail + key if item == _NONE else end) for item in items]
 
     def entries_if_any(self, index: StoredIndex, key: bytes, row: Row | None, room: Room | None = None) -> list[bytes]:

@@ -73,7 +73,7 @@ class Admission:
         """The entries that no other row may have. One with None would end with the row's key."""
         if not row:
             return set()
-        row = {column.name: column.default for column in index.columns} | row
+        row = {column.name: column.default for column in index.columns if not column.path} | row
         return {*self._layout.entries_if_any(index, b"", row)} & {*self._layout.entries_if_any(index, b"\x00", row)}
 
     def _not_built(self, index: StoredIndex) -> IndexNotReadyError:

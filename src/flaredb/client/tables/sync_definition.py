@@ -6,7 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import ConflictError, TableError
-from flaredb.client.tables.stored import FORMAT, Definition, Job, Layout, StoredIndex, shown_key, span, version_of
+from flaredb.client.tables.stored import Definition, Job, Layout, StoredIndex, shown_key, span, version_of
 from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.tuples import unpack
 
@@ -18,7 +18,7 @@ def store_definition(txn: Transaction, layout: Layout, old: Definition, new: Def
         raise ConflictError(f"the definition of table {layout.name!r} has changed", key=layout.definition)
     if new.version > old.version:
         txn.put(layout.below("earlier", old.version), data)
-    txn.put(layout.definition, data := msgspec.json.encode(new))
+    txn.put(layout.definition, data := new.encoded())
     kept = {(index.name, index.version) for index in new.indexes}
     if gone := [index.name for index in old.indexes if (index.name, index.version) not in kept]:
         txn.delete_many(layout.below("build", name) for name in gone)
@@ -52,7 +52,7 @@ def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
         indexes = [_restored(index, stored, txn.start_ts, is_empty) for index in earlier.indexes]
     else:  # A build saves all rows, so a complete index that has earlier rows is itself an earlier one.
         upgrades = tuple(each for each in stored.upgrades if each.version <= version)
-        earlier = Definition(1 if version == 1 else FORMAT, stored.key, (), version, stored.id, upgrades=upgrades)
+        earlier = Definition(min(version, 2), stored.key, (), version, stored.id, upgrades=upgrades)
         indexes = [index for index in stored.indexes if index.ready and not is_empty]
     store_definition(txn, layout, stored, replace(earlier, indexes=tuple(indexes)))
     txn.delete_many(layout.below("earlier", number) for number in range(version, stored.version))

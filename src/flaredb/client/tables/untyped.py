@@ -14,7 +14,7 @@ from flaredb.client.core.errors import IndexNotReadyError, TableError
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.declaration import Declaration
-from flaredb.client.tables.stored import Column, Definition, Field, Layout, Row, described, values_of, version_of
+from flaredb.client.tables.stored import JSON, Column, Definition, Field, Layout, Row, described, values_of, version_of
 from flaredb.tuples import Key, unpack
 
 _PLACE = re.compile(rb"\x02table\x00(\x02(?:[^\x00]|\x00\xff)++\x00)\x02(definition|row|index|build|drop)\x00(?!\xff)")
@@ -131,7 +131,7 @@ def fields_of(definition: Definition) -> dict[str, Field]:
     for column in (*definition.key, *(column for index in definition.indexes for column in index.columns)):
         nullable = column.default is None
         field = Field(column.name, column.type, column.each, nullable, column.default is UNSET, column.default)
-        fields.setdefault(column.name, field)
+        fields.setdefault(column.name, Field(column.name, JSON, nullable=True) if column.path else field)
     return fields
 
 
@@ -144,3 +144,10 @@ def column_names(definition: Definition, rows: Iterable[Iterable[str]]) -> list[
 def text_of(value: Any) -> str:
     """A value of a row for people: text as it is, and anything else as JSON."""
     return value if isinstance(value, str) else msgspec.json.format(msgspec.json.encode(value), indent=0).decode()
+
+
+def scalar_of(text: str) -> Any:
+    """A value that a person has typed for a column without a type: JSON of a single value, or else that text."""
+    with suppress(ValueError):
+        return msgspec.json.decode(text, type=str | bool | int | float | None)
+    return text

@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.tables.filling import filled
-from flaredb.client.tables.stored import Column, Defaults, Definition, Row, StoredIndex, StoredUpgrade
+from flaredb.client.tables.stored import JSON, Column, Defaults, Definition, Row, StoredIndex, StoredUpgrade
 from flaredb.values.formats import to_builtin
 
 Upgrade = Callable[[Row], Row] | Mapping[str, Callable[[Row], Any] | None]
@@ -75,8 +75,12 @@ class Versions:
                 indexes.append(index)
                 continue
             new: StoredIndex | None = own.index(index.name)
-            if new is None and all((c.name, c.type, c.each) in defaults for c in index.columns):
-                columns = tuple(Column(c.name, c.type, c.each, defaults[c.name, c.type, c.each]) for c in index.columns)
+            kinds = [(c.name, JSON, False) if c.path else (c.name, c.type, c.each) for c in index.columns]
+            if new is None and all(kind in defaults for kind in kinds):
+                columns = tuple(
+                    replace(c, default=c.default if c.path else defaults[kind], derived=False)
+                    for c, kind in zip(index.columns, kinds, strict=True)
+                )
                 new = replace(index, columns=columns, version=own.id)
             if new is not None:
                 indexes.append(replace(new, ready=False, rebuilding=index.ready or index.rebuilding))

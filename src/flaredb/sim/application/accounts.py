@@ -20,11 +20,18 @@ from flaredb.sim.application.part import Call, Connection, Part, expect
 
 OWNERS, NUMBERS = range(4), range(3)
 KEYS = [(owner, number) for owner in OWNERS for number in NUMBERS]
-INDEXES = {"by_number": ("number",), "by_cents": ("owner", "cents")}
+INDEXES = {"by_number": ("number",), "by_cents": ("owner", "balance.cents")}
 LATE_WRITES_S = 0.06
 """Longer than a write of a distant process is on its way."""
 
 Key = tuple[int, int]
+
+
+@dataclass(frozen=True)
+class Balance:
+    """A nested object, which indexes reach."""
+
+    cents: int = 0
 
 
 @dataclass(frozen=True)
@@ -33,7 +40,7 @@ class Account:
 
     owner: int
     number: int
-    cents: int = 0
+    balance: Balance = Balance()
     version: int = 0
     mark: int = 0
 
@@ -41,6 +48,11 @@ class Account:
     def key(self) -> Key:
         """The primary key."""
         return self.owner, self.number
+
+    @property
+    def cents(self) -> int:
+        """Of the balance."""
+        return self.balance.cents
 
 
 class Query(NamedTuple):
@@ -58,7 +70,7 @@ def _table(db: aio.Database) -> aio.Table[Account]:
 
 
 def _table_with_new_index(db: aio.Database) -> aio.Table[Account]:
-    return db.table("accounts", Account, key=("owner", "number"), indexes=INDEXES | {"new": ("cents",)})
+    return db.table("accounts", Account, key=("owner", "number"), indexes=INDEXES | {"new": ("balance.cents",)})
 
 
 class Accounts(Part):
@@ -95,7 +107,7 @@ class Accounts(Part):
         """The next version of a row. ``marks`` collects those of one call, whose failed attempts must leave none."""
         expect(row.mark not in marks, f"a write is repeated: its call tries again, and finds its own {row}")
         marks.add(mark := self.rng.getrandbits(30))
-        return replace(row, cents=row.cents + cents, version=row.version + 1, mark=mark)
+        return replace(row, balance=Balance(row.cents + cents), version=row.version + 1, mark=mark)
 
     async def update(self, on: Connection) -> None:
         """Change a row, and none of its index entries."""

@@ -10,8 +10,8 @@ import msgspec
 
 from flaredb.client.core.errors import CodecError, RequestRefusedError, TableError
 from flaredb.client.database.aio_database import Database
-from flaredb.client.tables.stored import TYPES, Column, Definition, Layout, span
-from flaredb.client.tables.untyped import column_names, place_of, text_of
+from flaredb.client.tables.stored import JSON, TYPES, Column, Definition, Layout, span
+from flaredb.client.tables.untyped import column_names, place_of, scalar_of, text_of
 from flaredb.model.notation import shown_key
 from flaredb.server.pd.console.browse.values import cell
 from flaredb.tuples import pack
@@ -86,7 +86,7 @@ class TablePage:
 
 
 def _lookup(index: str, columns: tuple[Column, ...]) -> dict[str, Any]:
-    fields = [{"name": cell(column.name), "type": cell(column.type)} for column in columns]
+    fields = [{"name": cell(column.label), "type": cell(column.type)} for column in columns]
     return {"index": index, "label": f"index {cell(index)}" if index else "key", "fields": fields}
 
 
@@ -95,9 +95,11 @@ def _part(column: Column, text: str) -> Any:
     try:
         if column.type in _TEXTS:
             return column.part(text)
+        if column.type == JSON:
+            return column.part(scalar_of(text))
         kind: Any = TYPES.get(column.type, bytes)
         return None if text == "null" else column.part(msgspec.convert(text.strip(), kind, strict=False))
     except TypeError, ValueError:
         example = f", such as {_EXAMPLES[column.type]}" if column.type in _EXAMPLES else ""
-        needed = f"{cell(column.name)} needs a value of type {cell(column.type)}{example}"
+        needed = f"{cell(column.label)} needs a value of type {cell(column.type)}{example}"
         raise ValueError(f'The field {needed}, not "{cell(text)}".') from None
