@@ -34,6 +34,7 @@ class StoredTable(Declaration[VersionedRow]):
         self.indexes = {index.name: index for index in stored.indexes}
         self.confirmed = None
         self._ready, self._plain_kind = {}, None
+        self.left_scans = set()
 
     def new_definition(self, *_arguments: Any, **_named: Any) -> Definition:
         """Errors: TableError, since only a class or a file can say what the table is to be."""
