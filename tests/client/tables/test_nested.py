@@ -274,6 +274,17 @@ def test_classes_with_fewer_fields_maintain_the_index(db, base):
     people(db, bare, {}).put_many([bare(1), bare(3)])
     assert [ids(table, "country", (each,)) for each in ("DE", "US", None)] == [[1], [2], [3]]
     assert (ids(table, "code", start=0), table.check().problems) == ([1, 2], [])
+    assert people(db, narrow, {}).check().problems == []
+
+
+def test_a_class_without_the_field_stores_a_default_that_was_added_later(db):
+    loose = person_with(dict[str, str])
+    people(db, loose, COUNTRY).put(loose(0, {"country": "DE"}))
+    (table := people(db, kind := omitting("US")[0], COUNTRY)).put(kind(1, table.get(0).address))
+    old = people(db, loose, COUNTRY)
+    for key in range(2, 12):  # the later ones expect to be new
+        old.put(loose(key, {}))
+    assert (ids(table, "country", "US"), table.check().problems) == ([*range(2, 12)], [])
 
 
 def omitting(*default):
