@@ -4,6 +4,7 @@ import asyncio
 import runpy
 import weakref
 from dataclasses import dataclass
+from unittest.mock import Mock
 
 import pytest
 
@@ -123,6 +124,20 @@ def test_it_reaches_a_hit_between_its_two_reads(rig, cache, monkeypatch):
     before = role("ada")
     monkeypatch.setattr(rig.db, "get", lambda key, **named: (get(key, **named), role.forget("ada"))[0])
     assert (role("ada") != before) == rig.is_raw  # the database reads all keys at one moment
+
+
+def test_a_miss_creates_its_markers_together_unless_another_has_been_quicker(shop, monkeypatch):
+    role, swap, read = release(Cache(shop.db, b"cache/", ttl=60), "user, level=1"), Mock(), shop.db.get_dict
+    with monkeypatch.context() as patch:
+        patch.setattr(shop.db, "compare_and_swap", swap)
+        before = role("ada")
+    assert (role("ada"), swap.call_count, shop.db.count(prefix=b"cache/")) == (before, 0, 3)
+    with monkeypatch.context() as patch:
+        patch.setattr(shop.db, "get_dict", lambda *_, **__: {})
+        markers, second = read(role._keys.of(("ada",), {}).markers), role("ada")
+    assert (read(markers), role("ada")) == (markers, second)
+    role.forget("ada")
+    assert role("ada") != second
 
 
 def test_each_result_lasts_its_ttl_and_markers_expire(rig, cache):
