@@ -13,6 +13,7 @@ from flaredb.client.tables.stored import Column, Layout, StoredIndex
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore
 from flaredb.tuples import pack
+from flaredb.txn.commands import ConditionalWrite, Prewrite
 from tests.client.tables.issues import INDEXES, Issue, declare, issue, numbers
 
 
@@ -138,6 +139,15 @@ def test_a_scan_of_an_index_begins_with_few_rows_if_the_last_one_was_left_early(
 
     list(index.scan("web"))
     assert [first_list(rows) for rows in (20, 20, 32, 100, 100, 40, 1, 1)] == [256, 32, 32, 32, 256, 256, 256, 32]
+
+
+def test_each_batch_of_a_delete_fits_into_a_conditional_write(store, db):
+    issues = db.table("plain", Issue, key=("project", "number"), indexes={"state": "state", "project": "project"})
+    issues.load(map(issue, range(600)))
+    store.requests.clear()
+    assert issues.index("project").delete_range("web", in_batches=True) == 600
+    writes = [(type(each), len(each.mutations)) for each in store.requests if isinstance(each, Prewrite)]
+    assert writes == [(ConditionalWrite, 1_536), (ConditionalWrite, 264)]
 
 
 @pytest.mark.parametrize("version", [b"%b", b"[2,%b]"])

@@ -17,6 +17,7 @@ from flaredb.client.tables.bounds import Bounds, Selection, whole_bound
 from flaredb.client.tables.declaration import as_tuple
 from flaredb.client.tables.stored import span
 from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")
 
@@ -74,7 +75,7 @@ class RangeDeletes(Query[R]):
                 if everything and self._index is None and await self._may_empty(txn):
                     await self._empty(txn, deletion)
                 else:
-                    async for keys in self._keys(txn, query, None):
+                    async for keys in self._keys(txn, query, None, DELETED_AT_ONCE):
                         await self._delete_all(txn, keys, deletion, wanted)
             return deletion.rows
 
@@ -103,6 +104,7 @@ class RangeDeletes(Query[R]):
         if isinstance(self._source, Transaction):
             raise ValueError("a delete in batches cannot be a part of a transaction")
         deleted, layout = 0, self._declared.layout
+        fitting = WRITTEN_ROWS_MAX // (2 + 2 * len(self._declared.indexes)) or 1  # into one conditional write
 
         async def table_id(reader: Reader) -> int | None:
             data = await reader.get(layout.definition)
@@ -131,14 +133,14 @@ class RangeDeletes(Query[R]):
                 first_id = await table_id(moment)
             await self._transact(follow_abandoned, timeout)
             async with self._source.snapshot(timeout=timeout) as moment:
-                async for keys in self._keys(moment, query, timeout):
+                async for keys in self._keys(moment, query, timeout, min(fitting, DELETED_AT_ONCE)):
                     await delete(keys)
         except ClientError as error:
             error.args = (f"{error}; stopped after {deleted:,} rows: delete the range again",)
             raise
         return deleted
 
-    async def _keys(self, reader: Reader, query: Selection, timeout: Timeout) -> AsyncIterator[list[bytes]]:
+    async def _keys(self, reader: Reader, query: Selection, timeout: Timeout, count: int) -> AsyncIterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
         index = await self._open(reader, query, timeout)
         stem = self._declared.layout.stem_of(index)
@@ -147,7 +149,7 @@ class RangeDeletes(Query[R]):
             found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
             async for each in found:
                 keys.append(each[len(stem) :] if index is None else each[1])
-                if len(keys) == DELETED_AT_ONCE:
+                if len(keys) == count:
                     yield keys
                     keys = []
         if keys:

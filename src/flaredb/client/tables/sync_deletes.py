@@ -17,6 +17,7 @@ from flaredb.client.tables.sync_reads import BYTES_AT_ONCE, Query
 from flaredb.client.tables.sync_rows import Rows
 from flaredb.client.tables.sync_source import Source
 from flaredb.client.txn.sync_transaction import Transaction
+from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")
 
@@ -74,7 +75,7 @@ class RangeDeletes(Query[R]):
                 if everything and self._index is None and self._may_empty(txn):
                     self._empty(txn, deletion)
                 else:
-                    for keys in self._keys(txn, query, None):
+                    for keys in self._keys(txn, query, None, DELETED_AT_ONCE):
                         self._delete_all(txn, keys, deletion, wanted)
             return deletion.rows
 
@@ -103,6 +104,7 @@ class RangeDeletes(Query[R]):
         if isinstance(self._source, Transaction):
             raise ValueError("a delete in batches cannot be a part of a transaction")
         deleted, layout = 0, self._declared.layout
+        fitting = WRITTEN_ROWS_MAX // (2 + 2 * len(self._declared.indexes)) or 1  # into one conditional write
 
         def table_id(reader: Reader) -> int | None:
             data = reader.get(layout.definition)
@@ -131,14 +133,14 @@ class RangeDeletes(Query[R]):
                 first_id = table_id(moment)
             self._transact(follow_abandoned, timeout)
             with self._source.snapshot(timeout=timeout) as moment:
-                for keys in self._keys(moment, query, timeout):
+                for keys in self._keys(moment, query, timeout, min(fitting, DELETED_AT_ONCE)):
                     delete(keys)
         except ClientError as error:
             error.args = (f"{error}; stopped after {deleted:,} rows: delete the range again",)
             raise
         return deleted
 
-    def _keys(self, reader: Reader, query: Selection, timeout: Timeout) -> Iterator[list[bytes]]:
+    def _keys(self, reader: Reader, query: Selection, timeout: Timeout, count: int) -> Iterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
         index = self._open(reader, query, timeout)
         stem = self._declared.layout.stem_of(index)
@@ -147,7 +149,7 @@ class RangeDeletes(Query[R]):
             found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
             for each in found:
                 keys.append(each[len(stem) :] if index is None else each[1])
-                if len(keys) == DELETED_AT_ONCE:
+                if len(keys) == count:
                     yield keys
                     keys = []
         if keys:
