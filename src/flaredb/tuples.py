@@ -90,6 +90,9 @@ def pack_part(part: object) -> bytes:
         return b"%c%b" % (_ZERO + size, part.to_bytes(size))
     if type(part) is str and part.isascii():
         return _pack_string(_TEXT, part.encode())
+    if type(part) is datetime:
+        tag, number = _tagged(part)
+        return b"%c%b%b\x00" % (_NESTED, _pack_string(_BYTES, tag), _pack_integer(number))
     return _pack_part(part, 0)
 
 

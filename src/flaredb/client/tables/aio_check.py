@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator
-from hashlib import blake2b
 from typing import Any
 from zlib import crc32
 
@@ -43,8 +42,7 @@ async def check_table(
             comparison.use_class(declared, data)
         sums = [0] * BUCKETS
         async for _, entry, sign in comparison.entries():
-            digest = blake2b(repr(entry).encode(), digest_size=16).digest()
-            sums[crc32(entry[0]) % BUCKETS] += sign * int.from_bytes(digest)
+            sums[crc32(entry[0]) % BUCKETS] += sign * hash(b"%d %b %b %a" % (len(entry[0]), *entry))
         problems = comparison.problems + comparison.check.findings()
         if differing := set([bucket for bucket, total in enumerate(sums) if total][:PROBLEMS_MAX]):
             problems += await _Comparison(moment, layout, comparison.definition).differences(differing)

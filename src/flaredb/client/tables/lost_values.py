@@ -23,6 +23,8 @@ TRIES_MAX = 100
 
 PATHS_MAX = 100
 
+_NESTING = frozenset((dict, list))
+
 
 class LostValues:
     """Collects the rows that have both a value which nothing reads, and a field that gets its default."""
@@ -37,6 +39,8 @@ class LostValues:
 
     def take(self, key: bytes, version: int, stored: Row, row: Row, record: Any, written: Row) -> None:
         """``row``: the stored one after its upgrades. ``written``: what the class stores for its ``record``."""
+        if row.keys() >= self._fields.keys() and _NESTING.isdisjoint(map(type, row.values())):
+            return  # no field gets its default
         own = {name: value for name, value in _completed(record, written).items() if name in self._fields}
         if not (defaults := {path: value for path, value in _only_in(own, row) if self._is_default(path, value)}):
             return

@@ -168,8 +168,9 @@ def _applied(upgrade: Upgrade, row: Row, texts: Iterable[str] = ()) -> Row:
     for name in texts:
         if isinstance(made.get(name), bytes | bytearray) and made[name]:
             raise TypeError(f"the class stores {name} as text, so the function must return text, not bytes")
-    plain = _as_json(made)
-    _check_finite(made, plain)
+    plain: Row = msgspec.json.decode(data := msgspec.json.encode(made, enc_hook=to_builtin))
+    if b"null" in data:
+        _check_finite(made, plain)
     return plain
 
 
