@@ -112,6 +112,22 @@ def test_rollback_lowers_the_version_unless_a_row_has_it(db):
     assert list(db.table("items", Item, key="name").scan()) == [Item("old", 3)]
 
 
+@pytest.mark.parametrize("name", ["items.jsonl", "items.csv", "items.parquet"])
+def test_commands_read_copy_and_roll_back_the_rows_that_a_build_has_saved(rig, db, tmp_path, name):
+    if name.endswith("parquet"):
+        pytest.importorskip("pyarrow")
+    in_cents(db, INDEXES).build_indexes()
+    done("export", "items", tmp_path / name)
+    rig.done("export", str(tmp_path / "all.jsonl"))
+    rig.done("import", str(tmp_path / "all.jsonl"), "--into-prefix", "copy/")
+    assert list(in_cents(db.view("copy/"), INDEXES).index("price").scan()) == ITEMS
+    done("import", "items", tmp_path / name)
+    assert (list(in_cents(db).scan()), "300" in done("get", "items", "old")) == (ITEMS, True)
+    in_cents(db).delete("new")
+    assert "has version 1 again" in done("rollback", "items", 1)
+    assert list(db.table("items", Item, key="name").scan()) == [Item("old", 3)]
+
+
 @pytest.mark.parametrize("name", ["all.jsonl", "all.csv", "all.csv --hex"])
 def test_kv_import_continues_behind_the_definition_of_a_half_upgraded_table(rig, tmp_path, name):
     file, *options = name.split()

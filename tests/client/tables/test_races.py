@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack, suppress
+from dataclasses import make_dataclass
 from functools import partial
 from itertools import count, product
 
@@ -43,7 +44,7 @@ def inside_batches(monkeypatch, act):
     def then_act(rows, built=None):
         write(rows, built)
         if built is not None and rows.changes:
-            act(next(iter(rows.changes.values())).old["number"])
+            act(next(iter(rows.changes.values())).old.get("number"))
 
     monkeypatch.setattr(Rows, "write", then_act)
 
@@ -119,6 +120,31 @@ def test_a_row_that_expires_during_its_batch_leaves_no_entry(index, is_inserted_
         inside_batches(monkeypatch, expire)
         new.build_indexes()
         assert new.check() == flaredb.TableCheck(int(is_inserted_again), {index: int(is_inserted_again)}, [], [])
+
+
+def people(db, country=None, indexes=None):
+    fields = [("city", str)] + [("country", str, country)] * bool(country)
+    kind = make_dataclass("Person", [("id", int), ("address", address := make_dataclass("Address", fields))])
+    return db.table("people", kind, key="id", indexes=indexes), lambda n: kind(n, address("Rome"))
+
+
+@pytest.mark.parametrize("index", ["address.country", flaredb.Unique("address.country", "id")])
+@pytest.mark.parametrize("writers_default", [None, "it", "fr"])
+@pytest.mark.parametrize("builders_default", ["it", "fr"])
+def test_a_delete_meets_a_batch_in_a_nested_field_that_the_row_lacks(
+    db, index, writers_default, builders_default, monkeypatch
+):
+    first, person = people(db)
+    first.put(person(0))
+    people(db, "it")[0].build_indexes()
+
+    def delete(_number):
+        with as_rival():
+            people(db, writers_default)[0].delete(0)
+
+    inside_batches(monkeypatch, delete)
+    (table := people(db, builders_default, {"country": index})[0]).build_indexes()
+    assert table.check() == flaredb.TableCheck(0, {"country": 0}, [], [])
 
 
 def test_a_duplicate_that_is_inserted_during_a_batch_ends_the_build(db, monkeypatch):

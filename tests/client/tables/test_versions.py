@@ -114,7 +114,7 @@ def test_only_the_indexes_whose_fields_change_are_built_again(db, old):
     new.build_indexes(batch=2)
     assert [item.id for item in new.index("price").scan(2000)] == [1, 2]
     assert new.check()
-    assert db.count() == 2 + 3 + 3 + 3
+    assert db.count(prefix=pack(("table", "items", "index"))) == 3 + 3
 
 
 def test_a_jump_over_a_version_resets_the_indexes_of_every_upgrade(db, old):

@@ -111,8 +111,8 @@ def _old_rows(version: int, old: dict[int, int]) -> list[str]:
 async def rollback(call: Call, name: str, version: int, view: bytes | None) -> None:
     """Lower the version of a table, so that the programs of that version work again.
 
-    This is refused if a row is saved with a later version. Stop the newer programs first, since their next write
-    raises the version again.
+    This is refused if a write or a rewrite has saved a row with a later version. Stop the newer programs first, since
+    their next write raises the version again.
     """
     table = await opened(call, call.database, view, name)
     is_lowered = await Jobs(call.database, table).roll_back(version, max(call.timeout_s or 0, LONG_CALL_S))

@@ -116,6 +116,7 @@ class Declaration(Generic[R]):
         upgrades: Upgrades | None = None,
     ) -> None:
         self.layout = Layout(prefix, name)
+        self._arguments = name, kind, key, indexes, version, upgrades
         self.records = record_type(kind)
         self.has_plain_key = isinstance(key, str)
         self._nested: dict[str, NestedField] = {}
@@ -159,6 +160,10 @@ class Declaration(Generic[R]):
         self._constants: dict[str, Any] = {}
         self._misread: tuple[int, list[tuple[Field, Field]]] = 1, []
         """The table's version, and its ``misread_fields``."""
+
+    def in_view(self, prefix: bytes) -> Declaration[R]:
+        """The same declaration in another view."""
+        return Declaration(prefix, *self._arguments)
 
     @cached_property
     def fields(self) -> tuple[Field, ...]:

@@ -31,6 +31,15 @@ FORMAT = 3
 JSON = "json"
 """The type of a field that has none of TYPES, and of a nested column whose values have no declared type."""
 
+ORIGINALS_FORMAT = 1
+"""Of the keys under which builds keep the rows that they have upgraded."""
+
+ORIGINAL_MARK = b" "
+"""Follows the JSON of such a row. Readers of every release ignore it, and their writes drop it."""
+
+OWN_REWRITE = "build_indexes"
+"""The name of the rewrite by which ``build_indexes`` saves rows that are not right until then."""
+
 VERSION = "flaredb_version"
 """The column of files for the version of a row. Only tables whose version is above 1 have it."""
 
@@ -387,12 +396,21 @@ class Layout:
         self.definition = self.below("definition")
         self.rows = self.below("row")
         self.rows_end = self.rows + b"\xff"
+        self.originals = self.below("original", ORIGINALS_FORMAT)
         self.retired = self.below("retired")
         """Exists while a dropped index may have entries. It sorts just before the jobs of rewrites and the rows."""
 
     def below(self, *parts: Any) -> bytes:
         """The stored key that has these parts after the table's name."""
         return self.stem + pack(parts)
+
+    def original(self, key: bytes, version: int) -> bytes:
+        """Where a build keeps a row that it saves with this version."""
+        return self.originals + key + pack_part(version)
+
+    def originals_between(self, key: bytes, earlier: bytes, later: bytes) -> list[bytes]:
+        """The keys of the originals that can lead back from one stored form of a row to another."""
+        return [self.original(key, version + 1) for version in range(version_of(earlier), version_of(later))]
 
     def entries_of(self, index: StoredIndex) -> bytes:
         """What the entries of an index begin with."""
@@ -498,6 +516,11 @@ def encode_row(version: int, row: Row) -> bytes:
 def version_of(data: bytes) -> int:
     """The version of a stored row, without decoding it."""
     return int(found[1]) if (found := _VERSION.match(data)) else 1
+
+
+def has_original(data: bytes) -> bool:
+    """True for a stored row that only builds have saved with its version."""
+    return data.endswith(b"]" + ORIGINAL_MARK)
 
 
 def zone_of(text: str) -> str:

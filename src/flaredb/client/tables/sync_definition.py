@@ -42,23 +42,30 @@ def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
     for name, row in txn.unchecked.scan(*span(layout.rows)):
         is_empty = False
         if version_of(row) > version:
-            raise TableError(
-                f"table {layout.name!r} cannot go back to version {version}: row {shown_key(name[len(layout.rows) :])} "
-                f"is saved with version {version_of(row)}. Delete such rows, or undo the change by a further upgrade"
-            )
+            raise saved_too_late(layout, version, name[len(layout.rows) :], row)
     # A checked scan would conflict with each row that expires.
     txn.join().require_none(*span(layout.rows), lambda row: is_empty or version_of(row) > version)
     if saved is not None and (earlier := layout.parse(saved)).id == stored.id:
         indexes = [_restored(index, stored, txn.start_ts, is_empty) for index in earlier.indexes]
-    else:  # A build saves all rows, so a complete index that has earlier rows is itself an earlier one.
+    else:  # A build saves all rows, so a complete index that has earlier rows holds for them as they are.
         upgrades = tuple(each for each in stored.upgrades if each.version <= version)
         earlier = Definition(min(version, 2), stored.key, (), version, stored.id, upgrades=upgrades)
         indexes = [index for index in stored.indexes if index.ready and not is_empty]
     store_definition(txn, layout, stored, replace(earlier, indexes=tuple(indexes)))
     txn.delete_many(layout.below("earlier", number) for number in range(version, stored.version))
+    if version == 1:  # programs before 0.12 delete a row without its original
+        txn.delete_range(*span(layout.originals))
     jobs = txn.scan(*span(layout.below("rewrite")), keys_only=True)
     txn.delete_many([job for job in jobs if unpack(job[len(layout.stem) :])[2:] > (version,)])
     return True
+
+
+def saved_too_late(layout: Layout, version: int, key: bytes, row: bytes) -> TableError:
+    """The error for a row that prevents a rollback."""
+    return TableError(
+        f"table {layout.name!r} cannot go back to version {version}: row {shown_key(key)} "
+        f"is saved with version {version_of(row)}. Delete such rows, or undo the change by a further upgrade"
+    )
 
 
 def _restored(index: StoredIndex, stored: Definition, now: int, is_empty: bool) -> StoredIndex:

@@ -22,14 +22,17 @@ from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.filling import filled
 from flaredb.client.tables.nested import unindexed_defaults
 from flaredb.client.tables.stored import (
+    ORIGINAL_MARK,
     Definition,
     Room,
     Row,
     StoredIndex,
     defaults_of,
     encode_row,
+    has_original,
     shown_key,
     span,
+    version_of,
 )
 from flaredb.client.tables.sync_admission import Admission
 from flaredb.client.tables.sync_definition import store_definition
@@ -102,6 +105,9 @@ class Rows(Generic[R]):
 
     locks_rows = True
     """A build needs no locks: whoever changes a row writes or locks all its entries in an index that is not ready."""
+
+    keeps_originals = False
+    """It changes no record, so a rollback may undo it."""
 
     needs_rewrite = False
     """``read`` has replaced the definition for a job, which must now save all rows."""
@@ -300,11 +306,19 @@ class Rows(Generic[R]):
                             pairs[entry] = key
                 continue
             keeps_expiry = change.ttl == self._txn.join().expiry_of(name)
-            if row is None:
+            data = None if row is None else encode_row(change.version or self.definition.version, row)
+            if change.data is not None and self.definition.version > 1:
+                if data and self.keeps_originals and version_of(change.data) < self.definition.version:
+                    puts[change.ttl][layout.original(key, self.definition.version)] = change.data
+                    data += ORIGINAL_MARK
+                elif has_original(change.data):
+                    if data and keeps_expiry and (self.keeps_originals or data + ORIGINAL_MARK == change.data):
+                        data += ORIGINAL_MARK
+                    else:
+                        deletes.update(layout.originals_between(key, b"", change.data))
+            if data is None:
                 deletes.update([name] if change.old is not None else [])
-            elif (
-                data := encode_row(change.version or self.definition.version, row)
-            ) != change.data or not keeps_expiry:
+            elif data != change.data or not keeps_expiry:
                 puts[change.ttl][name] = data
             kept: set[bytes] = set()  # they count for this row alone, whose delete must fit in a transaction
             for index in indexes:

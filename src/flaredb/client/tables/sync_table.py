@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar, overload
 
-from flaredb.client.core.limits import Timeout
+from flaredb.client.core.limits import Timeout, as_bytes
 from flaredb.client.core.txn.commit.outside_writes import repeatable
 from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.declaration import Declaration
@@ -16,7 +16,7 @@ from flaredb.client.tables.sync_check import check_table
 from flaredb.client.tables.sync_jobs import BATCH_ROWS, BUILD_ROWS, Jobs
 from flaredb.client.tables.sync_reads import TableReads
 from flaredb.client.tables.sync_source import Source
-from flaredb.client.tables.sync_trial import Trial
+from flaredb.client.tables.sync_trial import check_upgrade, check_views
 from flaredb.client.tables.sync_writes import TableWrites, Ttl
 from flaredb.client.txn.sync_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.coding import Coding
@@ -137,22 +137,28 @@ class Table(TableWrites[R]):
         with repeatable():
             Jobs(self._source, self._declared, batch, progress).build_indexes()
 
-    def check_upgrade(self, *, timeout: Timeout = None) -> TableCheck:
+    def check_upgrade(self, *, views: str | bytes | None = None, timeout: Timeout = None) -> TableCheck:
         """Try the upgrades, the class and the indexes that are not built yet on all rows, and change nothing.
 
-        ``timeout``: seconds for each step. Errors: TableError if the declaration contradicts the stored definition.
+        ``views``: a prefix of the database's keys, such as "shops/". It then checks the tables of this name in all
+        views under that prefix, instead of this one. The numbers are sums, and each problem names its view.
+
+        ``timeout``: seconds for each step. Errors: TableError if the declaration contradicts the stored definition,
+        which with ``views`` is a problem like the others, or if there is no table at all under that prefix.
         """
-        declared = self._declared
+        if views is not None:
+            prefix = views.encode() if isinstance(views, str) else as_bytes(views, "views")
+            return check_views(self._source, self._declared, prefix, timeout)
         with self._source.snapshot(timeout=timeout) as moment:
-            definition = declared.definition(moment.get(declared.layout.definition), moment.ts)
-            return Trial(moment, declared, definition, definition, "check").run(moment)
+            return check_upgrade(moment, self._declared)
 
     def roll_back(self, version: int, *, timeout: Timeout = None) -> bool:
         """Lower the table's version, so that programs of that ``version`` work again. False if it has that version.
 
         Stop the newer programs first, since their next write raises it again. Afterwards, the earlier program's
-        ``build_indexes`` completes the indexes that the upgrade had reset. This reads all rows, by default for up to
-        ten minutes. Errors: TableError if a row is saved with a later version.
+        ``build_indexes`` completes the indexes that the upgrade had reset. This reads all rows, and restores those that
+        ``build_indexes`` has upgraded. After an interruption, call it again. ``timeout``: seconds for each step, by
+        default ten minutes. Errors: TableError if a write or ``rewrite`` has saved a row with a later version.
         """
         if type(version) is not int or version < 1:
             raise ValueError(f"version must be a whole number, at least 1, not {version!r}")
