@@ -28,7 +28,8 @@ LOOK = ["timestamp", "KvScan"]
 @pytest.fixture
 def clock(monkeypatch):
     clock = Clock()
-    monkeypatch.setattr(database_claims, "now_s", lambda: clock.now)
+    for module in ("calls", "database_claims", "queue"):
+        monkeypatch.setattr(f"flaredb.recipes.{module}.now_s", lambda: clock.now)
     monkeypatch.setattr(database_claims.random, "SystemRandom", lambda seeds=itertools.count(): Random(next(seeds)))
     return clock
 
@@ -203,6 +204,59 @@ def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock, monkeypatc
     clock.now += 0.25 * database_claims.SWEEP_S
     oldest = next(db.scan(prefix=b"q/due/", keys_only=True))
     assert oldest.endswith(worker.claim(0).id)
+
+
+def test_the_store_chooses_again_after_a_lull(db):
+    worker = Queue(db, b"q/")
+    for _ in range(70):
+        assert worker.claim(0) is None
+    backlog(db, 5)
+    worker.claim(0)
+    assert requests_of(db, lambda: numbers(worker, 4)) == 4 * ONE_WRITE
+
+
+def stall(db, clock, seconds, writes=1):
+    """Each of the next writes takes so long."""
+
+    def delay(_write):
+        clock.now += seconds
+        if writes > 1:
+            stall(db, clock, seconds, writes - 1)
+
+    at_next_write(db, delay)
+
+
+@pytest.mark.parametrize("writes", [1, 1_000], ids=["once", "always"])
+@pytest.mark.parametrize("way", ["first", "chosen", "again", "extend"])
+def test_a_stall_does_not_use_up_a_deadline(db, clock, way, writes):
+    worker, other = Queue(db, b"q/", deadline=4), Queue(db, b"q/")
+    backlog(db, 1)
+    if way != "first":
+        job = worker.claim(0)
+    if way == "chosen":
+        job.done()
+        backlog(db, 1)
+    elif way == "again":
+        job.retry()
+    stall(db, clock, 4.5, writes)
+    assert job.extend(4) if way == "extend" else worker.claim(0).tries == 1 + (way == "again")
+    clock.now += 3
+    assert other.stats()[:3] == (0, 0, 1)
+
+
+def test_a_stalled_claim_does_not_return_a_job_that_another_worker_has_taken(db, clock):
+    def overtake(command):
+        answer = db.store._txns.answer(command)
+        clock.now += 5
+        with open_other(db) as other:
+            assert Queue(other, b"q/").claim(0).tries == 2
+        return answer
+
+    worker = Queue(db, b"q/", deadline=4)
+    backlog(db, 2)
+    worker.claim(0).done()
+    at_next_write(db, overtake)
+    assert worker.claim(0) is None
 
 
 def test_an_own_job_that_another_worker_has_given_back_is_claimed(db):

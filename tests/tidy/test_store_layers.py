@@ -23,7 +23,7 @@ STATE = {
         "contention expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans "
         "lock_queues safe_point value_budget wait_graph"
     ),
-    "watches": "feeds followed gaps history queue range_index spans",
+    "watches": "feeds followed gaps history queue range_index spans turns",
     "writes": "delays first_uses flow long_write queue windows written_keys",
 }
 """By folder: the modules that StoreState is built from."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, cast
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, cast
 
 from flaredb.client.core.limits import as_bytes
 from flaredb.client.core.results import SwapResult
@@ -15,6 +16,9 @@ from flaredb.client.views.sync_transaction import TypedTransaction
 from flaredb.client.views.sync_view import View
 from flaredb.errors import NotSupportedError, WatchLostError, WrongLoopError
 from flaredb.recipes.threads import Db, Event, check_client, is_set_within
+
+if TYPE_CHECKING:
+    from flaredb.client.core.txn.events import CommitEvent
 
 Txn = Transaction | TypedTransaction[Any, Any]
 DbOrView = Db | View[Any, Any]
@@ -93,13 +97,28 @@ class Alarm:
             is_set_within(Event(), min(timeout, POLL_S))
             return True
         due_s, has_rung = now_s() + timeout, False
-        try:
+        with self._or_blind():
             while event := self._watch.next(0 if has_rung else max(0, due_s - now_s())):
                 has_rung |= matters(event.key, event.value)
+        return has_rung or self.is_blind
+
+    def wait_in_turn(self, alarm: float, timeout: float) -> list[CommitEvent]:
+        """The next changes in a database. They wake only one of the alarms of this range that wait so.
+
+        So does the end of ``alarm`` seconds, and the others wait on, until ``timeout``. Pre: ``is_set``.
+        """
+        if self._watch is None:
+            is_set_within(Event(), min(alarm, timeout, POLL_S))
+            return []
+        with self._or_blind():
+            return cast("list[CommitEvent]", self._watch._next_in_turn(alarm, timeout))
+        return []
+
+    @contextmanager
+    def _or_blind(self) -> Iterator[None]:
+        try:
+            yield
         except WatchLostError:
             self._watch, self.is_set = None, False
-            return True
         except WrongLoopError:  # in a finalizer: poll
             self._watch = None
-            return True
-        return has_rung

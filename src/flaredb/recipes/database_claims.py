@@ -39,6 +39,12 @@ SWEEP_S = 1.0
 HORIZON_S = 5
 """How far a waiting worker looks ahead for jobs that will be due."""
 
+WAIT_S_MAX = 30
+"""After so long a worker polls although it has had no turn, and so notices an outage."""
+
+EVENTS_MAX = 256
+"""A worker that has missed more changes polls, instead of reading them all."""
+
 PAGE_JOBS, RUN_JOBS = 16, 8
 """A poll reads so many places. Workers that race spread over as many runs of places."""
 
@@ -79,8 +85,11 @@ class _Poll(NamedTuple):
     """None: it has begun further on."""
 
     due: list[bytes]
-    next_ts: int
-    """When the next job will be due, as far as it has looked."""
+    ahead: list[bytes]
+    """The places that are not due yet."""
+
+    end: bytes
+    """How far it has looked."""
 
     untried: list[bytes]
     """The places of the due jobs, without that of ``offer``."""
@@ -102,21 +111,30 @@ def _ends_of_keys(
 class _Search:
     """How far one ``claim`` has got."""
 
-    def __init__(self, due: bytes, start: bytes | None) -> None:
-        self._due = due
+    def __init__(self, start: bytes | None) -> None:
         self.start = start
         """Where to look next; None: at the head."""
-        self.ts = 0
-        """Timestamp of the last poll."""
-        self.next_ts = 0
-        """When the next job will be due, as far as known."""
+        self.is_idle = False
+        """It has waited, or the claim before it has."""
+        self.ts, self.seen_s = 0, now_s()
+        """The last timestamp that it has seen, and when."""
+        self.ahead: set[bytes] = set()
+        self.end = b""
+        """It knows the places before this one: ``ahead`` has those that it has yet to try."""
 
-    def matters(self, key: bytes, value: bytes | None) -> bool:
-        place = key.removeprefix(self._due)
-        if value is None or ts_of(place) >= self.next_ts:
-            return False
-        self.start = self.start and min(self.start, place)
-        return True
+    def note(self, place: bytes, is_listed: bool, ts: int) -> None:
+        """Take a change of due/."""
+        if not is_listed:
+            self.ahead.discard(place)
+        elif place < self.end:
+            self.ahead.add(place)
+        if ts > self.ts:
+            self.ts, self.seen_s = ts, now_s()
+
+    @property
+    def next_s(self) -> float:
+        """In how many seconds the next job will be due, as far as known."""
+        return (ts_of(min(self.ahead, default=self.end)) - self.ts) / SECOND - (now_s() - self.seen_s)
 
 
 class DatabaseClaims(DatabaseJobs):
@@ -130,6 +148,10 @@ class DatabaseClaims(DatabaseJobs):
         """When to look behind the head again."""
         self._position: bytes | None = None
         """Where this object found its last job."""
+        self._known_head, self._head_s = b"", 0.0
+        """The head as last read, and when an idle worker reads it again."""
+        self._has_waited = False
+        """In its last claim."""
         self._sweep_s = 0.0
         self._crowded_until_s = 0.0
         """Other workers have reached for the same job a moment ago."""
@@ -141,54 +163,81 @@ class DatabaseClaims(DatabaseJobs):
 
     # ------------------------------------------------ claiming
 
-    def claim(self, claims: list[Claim], due_s: float | None) -> None:
-        """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
+    def claim(self, claims: list[Claim], due_s: float | None) -> float:
+        """Wait until a job is claimed and added to ``claims``, or until ``due_s``. Returns when it last woke up."""
         check_write(self._db._client._core)
-        if self._take_chosen(claims) or self._take_from_run(claims):
-            return
+        awake_s, search = now_s(), _Search(self._position)
         alarm = Alarm(self._db, self._due, prefix_end(self._due))
-        search = _Search(self._due, self._position)
+        search.is_idle, self._has_waited = self._has_waited and seconds_until(due_s, 1) > 0, False
+        if search.is_idle:  # it will probably wait again, and then needs only one poll
+            alarm.set()
+            search.start = None
+        elif self._take_chosen(claims) or self._take_from_run(claims):
+            return awake_s
         while True:
             if now_s() >= self._sweep_s:
                 search.start = None
             is_from_head = search.start is None
             try:
                 if self._poll(claims, search, alarm.is_set):
-                    return
+                    return awake_s
             except LockTimeoutError:  # a large commit of jobs is under way
                 if seconds_until(due_s, 1) <= 0:
-                    return
+                    return awake_s
                 continue
             if seconds_until(due_s, 1) <= 0:
                 if is_from_head:
-                    return
+                    return awake_s
                 search.start = None
             elif not alarm.is_set:
                 alarm.set()
                 search.start = None
             else:
-                alarm.wait(seconds_until(due_s, (search.next_ts - search.ts) / SECOND + 0.002), search.matters)
-                if alarm.is_blind:
-                    search.start = None
+                self._wait(search, alarm, now_s() + seconds_until(due_s, WAIT_S_MAX))
+                awake_s, search.is_idle, self._has_waited = now_s(), True, True
+                if search.start and search.ahead and self._ask_store(claims, search.start):
+                    return awake_s
+
+    def _wait(self, search: _Search, alarm: Alarm, due_s: float) -> None:
+        """Return when it is this worker's turn to claim a job, or to look further ahead."""
+        while (left_s := due_s - now_s()) > 0:
+            events = alarm.wait_in_turn(max(0, search.next_s) + 0.002, left_s)
+            if len(events) > EVENTS_MAX:
+                alarm.set()
+                break
+            if alarm.is_blind:
+                break
+            for event in events:
+                search.note(event.key.removeprefix(self._due), event.value is not None, event.commit_ts)
+            if search.next_s <= 0:
+                search.start = search.start and min([search.start, *search.ahead])
+                return
+        search.start = None
 
     def _poll(self, claims: list[Claim], search: _Search, looks_ahead: bool) -> bool:
         """Claim a job that is due, from ``search.start`` on. False if there is none."""
         while True:
             is_sweep = search.start is None and now_s() >= self._sweep_s
-            poll = self._read(partial(self._look, start=search.start, looks_ahead=looks_ahead))
-            search.ts, search.next_ts, head, due = poll.ts, poll.next_ts, poll.head, poll.due
+            start = search.start or (self._known_head if search.is_idle and now_s() < self._head_s else None)
+            poll = self._read(partial(self._look, start=start, looks_ahead=looks_ahead))
+            search.ts, search.seen_s, search.ahead, search.end = poll.ts, now_s(), set(poll.ahead), poll.end
+            head, due = poll.head, poll.due
+            checks = looks_ahead or 0 < self._sweep_s <= now_s()
+            if is_sweep:
+                self._sweep_s = now_s() + SWEEP_S
             if head is not None:
-                checks = looks_ahead or 0 < self._sweep_s <= now_s()
+                self._known_head, self._head_s = head, now_s() + HORIZON_S
                 if is_sweep:
-                    self._sweep_s = now_s() + SWEEP_S
                     new = self._move_head(head, due, search.ts)
                     checks |= ts_of(new) // (CHECK_S * SECOND) > ts_of(head) // (CHECK_S * SECOND)
                 if checks and self._move_head_back(head):
+                    self._head_s = 0
                     continue
             self._position = search.start = due[0] if due else place_at(search.ts)
             if self._take_one(claims, poll, is_sweep):
                 return True
             if not due:
+                self._misses, self._polls_left = 0, 1  # an empty queue says nothing of the store's choice
                 return False
             search.start = due[-1] + b"\x00"
 
@@ -200,14 +249,15 @@ class DatabaseClaims(DatabaseJobs):
         ts, head = (yield from txn.begin()), None
         if start is None:
             head = b"".join((yield from _ends_of_keys(txn, self._head, b"", None, 1, reverse=True)))
-        next_ts = ts + (HORIZON_S * SECOND if looks_ahead else 1)
+        end = place_at(ts + (HORIZON_S * SECOND if looks_ahead else 1))
         limit = PAGE_JOBS * (RUN_JOBS if self._is_crowded else 1)
-        places = yield from _ends_of_keys(txn, self._due, start or head or b"", place_at(next_ts), limit)
+        places = yield from _ends_of_keys(txn, self._due, start or head or b"", end, limit)
         due = [place for place in places if ts_of(place) <= ts]
         untried = [place for place in due if place[ID_AT:]]
-        is_next = head is None and 0 < len(untried) == len(due)  # no write comes between this and the claim
+        # Neither a write nor the store's choice comes between this and the claim.
+        is_next = head is None and self._misses and 0 < len(untried) == len(due)
         offer = (yield from self._read_offer(txn, self._pick(untried, False), is_listed=True)) if is_next else None
-        return _Poll(ts, head, due, ts_of(places[0]) if places and not due else next_ts, untried, offer)
+        return _Poll(ts, head, due, places[len(due) :], places[-1] if len(places) == limit else end, untried, offer)
 
     @property
     def _is_crowded(self) -> bool:
@@ -218,10 +268,13 @@ class DatabaseClaims(DatabaseJobs):
         self._polls_left -= 1
         if self._polls_left >= 0 or self._position is None or now_s() >= self._sweep_s:
             return False
-        with contextlib.suppress(ConflictError, LockTimeoutError):
-            whole(self._take_first, claims, self._position)
-        self._misses = 0 if claims else min(self._misses + 1, MISSES_MAX)
+        self._misses = 0 if self._ask_store(claims, self._position) else min(self._misses + 1, MISSES_MAX)
         self._polls_left = (1 << self._misses >> 1) - 1
+        return bool(claims)
+
+    def _ask_store(self, claims: list[Claim], start: bytes) -> bool:
+        with contextlib.suppress(ConflictError, LockTimeoutError):
+            whole(self._take_first, claims, start)
         return bool(claims)
 
     def _take_first(self, claims: list[Claim], start: bytes) -> None:

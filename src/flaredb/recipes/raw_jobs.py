@@ -88,6 +88,8 @@ class RawJobs:
         self._hint_if_used(job_id, deadline)
         return True
 
+    renew = extend
+
     def unclaim(self, claim: Claim) -> None:
         """Give a job back that no worker has seen: the try does not count."""
         self._db.increment(self._prefix + b"tries/" + claim.id, -1, ttl=TRIES_KEPT_S, idempotent=False)
@@ -95,8 +97,9 @@ class RawJobs:
 
     # ------------------------------------------------ claiming
 
-    def claim(self, claims: list[Claim], due_s: float | None) -> None:
-        """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
+    def claim(self, claims: list[Claim], due_s: float | None) -> float:
+        """Wait until a job is claimed and added to ``claims``, or until ``due_s``. Returns when it last woke up."""
+        awake_s = now_s()
         alarm = Alarm(self._db, self._claims, self._prefix + b"job0")
         told: list[bytes] = []
 
@@ -112,6 +115,8 @@ class RawJobs:
                 alarm.wait(left_s, matters)
             else:
                 alarm.set()
+            awake_s = now_s()
+        return awake_s
 
     def _poll(self, claims: list[Claim], told: list[bytes]) -> bool:
         ids = self._ids(b"", PAGE_JOBS)

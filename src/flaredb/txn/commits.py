@@ -56,6 +56,9 @@ class AwaitCommits(ScanLock):
 
     stamp: int = 0
     wait_ms: int = 0
+    turn_ms: int = 0
+    """Not 0: any one of the watches that set this can act on the news, so they take turns (store/watches/turns.py).
+    This one may then wait so long, despite news and ``wait_ms``. A store of 0.11 ignores it."""
 
 
 @dataclass(slots=True)

@@ -1,7 +1,7 @@
 """The payloads of watches on transactional data in RawCoprocessor, for the server and for clients.
 
-request     ["read", ts, after, with_old, size_bytes_max, pushed, with_ranges] or ["await", stamp, wait_ms]; the range
-            in ``ranges``
+request     ["read", ts, after, with_old, size_bytes_max, pushed, with_ranges] or
+            ["await", stamp, wait_ms, turn_ms]; the range in ``ranges``
 response    [changes, reached, next_ts, stamp, is_held, locks, lost, deleted]     as txn/commits.py documents Commits
 lock        [key, primary, start_ts, ttl, txn_size]
 """
@@ -40,6 +40,7 @@ class _Read(msgspec.Struct, array_like=True, tag="read"):
 class _Await(msgspec.Struct, array_like=True, tag="await"):
     stamp: _Count
     wait_ms: _Count
+    turn_ms: _Count = 0
 
 
 class _Response(msgspec.Struct, array_like=True):
@@ -67,7 +68,8 @@ def read_commits(request: Any, _rules: object) -> TxnRead:
         raise InvalidRequest(f"{COMMITS_PLUGIN}: the request does not decode: {error}") from error
     start, end = range_of(request, COMMITS_PLUGIN)
     if isinstance(asked, _Await):
-        return TxnRead(AwaitCommits(0, start, end, stamp=asked.stamp, wait_ms=min(asked.wait_ms, WAIT_MS_MAX)))
+        wait_ms, turn_ms = min(asked.wait_ms, WAIT_MS_MAX), min(asked.turn_ms, WAIT_MS_MAX)
+        return TxnRead(AwaitCommits(0, start, end, stamp=asked.stamp, wait_ms=wait_ms, turn_ms=turn_ms))
     if MAX_TS in (asked.ts, asked.after[0]):
         raise InvalidRequest(f"{COMMITS_PLUGIN}: {MAX_TS} is not one of PD's timestamps")
     size_bytes = min(asked.size_bytes_max, SIZE_BYTES_MAX)
@@ -94,7 +96,7 @@ def encode_request(command: ReadCommits | AwaitCommits) -> tuple[RawMethod, Any,
     """The call, and the request without its context."""
     asked: _Read | _Await
     if isinstance(command, AwaitCommits):
-        method, asked = _AWAIT, _Await(command.stamp, command.wait_ms)
+        method, asked = _AWAIT, _Await(command.stamp, command.wait_ms, command.turn_ms)
     else:
         method = _READ
         asked = _Read(

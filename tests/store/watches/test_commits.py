@@ -69,6 +69,56 @@ def test_a_wait_ends_with_a_commit_in_its_range_or_with_the_leadership():
     assert keys(read(rig, rig.region, ts)) == [OTHER, KEY]
 
 
+def take_turns(rig, count, wait_ms=60_000, turn_ms=60_000):
+    """Lets so many watches wait in turn. Returns a function that tells which of them have been answered."""
+    command = AwaitCommits(0, stamp=read(rig, rig.region, rig.take_ts()).stamp, wait_ms=wait_ms, turn_ms=turn_ms)
+    tokens = [rig.ask(TxnRead(command)) for _ in range(count)]
+    rig.run_for(10)
+    return lambda: [number for number, token in enumerate(tokens) if token in rig.leader.answers]
+
+
+def test_a_put_wakes_the_newest_of_the_watches_that_take_turns_and_all_others():
+    rig = Rig()
+    answered = take_turns(rig, 8)
+    plain = wait(rig, read(rig, rig.region, rig.take_ts()))
+    rig.put(KEY)
+    rig.answered(plain)
+    assert answered() == [7]
+    successor = take_turns(rig, 1)
+    rig.run_for(5_000)
+    assert (answered(), successor()) == ([7], [])
+
+
+def test_ever_more_watches_get_a_turn_while_none_comes_back():
+    rig = Rig()
+    answered = take_turns(rig, 100)
+    rig.put(KEY)
+    rig.run_for(400)
+    assert 1 < len(answered()) < 5
+    rig.run_for(4_000)
+    assert (len(answered()), rig.leader.store.followed.awaiting) == (100, 0)
+
+
+def test_only_the_newest_watch_that_takes_turns_is_woken_by_its_alarm():
+    rig = Rig()
+    answered = take_turns(rig, 8, wait_ms=1_000, turn_ms=9_000)
+    rig.run_until(answered)
+    take_turns(rig, 1)
+    rig.run_for(5_000)
+    assert answered() == [7]
+    rig.run_for(4_000)
+    assert len(answered()) == 8
+
+
+def test_all_watches_that_take_turns_leave_with_the_leadership():
+    rig = Rig()
+    leader, answered = rig.leader, take_turns(rig, 50)
+    assert not answered()
+    rig.order(1, TransferLeader((rig.region.peer_on(next(node for node in rig.live() if node is not leader).id),)))
+    rig.run_until(lambda: not leader.store.followed.regions)
+    assert leader.store.followed.awaiting == 0
+
+
 def test_a_lock_holds_later_commits_back_until_it_is_decided():
     rig = Rig()
     ts, start_ts = rig.take_ts(), rig.take_ts()

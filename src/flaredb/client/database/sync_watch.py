@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
@@ -70,6 +71,13 @@ class DatabaseWatch(Iterator["CommitEvent"]):
         """Iterate over whole transactions, as ``next_transaction`` returns them."""
         while (found := self.next_transaction()) is not None:
             yield found
+
+    def _next_in_turn(self, alarm: float, timeout: float) -> list[CommitEvent]:
+        """All events that have come, once it is this watch's turn. It asks for one after ``alarm`` seconds."""
+        now_ms = self._watching.due_ms(0) or 0
+        fetch = self._watching.fetch_in_turn(now_ms + math.ceil(alarm * 1000), now_ms + math.ceil(timeout * 1000))
+        self._client._fetch_events(fetch, timeout)
+        return list(iter(self._watching.pop, None))
 
     def _take[T](self, pop: Callable[[], T | None], timeout: Timeout, whole: bool) -> T | None:
         due_ms = self._watching.due_ms(timeout)

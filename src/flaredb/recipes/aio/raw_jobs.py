@@ -96,6 +96,8 @@ class RawJobs:
         await self._hint_if_used(job_id, deadline)
         return True
 
+    renew = extend
+
     async def unclaim(self, claim: Claim) -> None:
         """Give a job back that no worker has seen: the try does not count."""
         await self._db.increment(self._prefix + b"tries/" + claim.id, -1, ttl=TRIES_KEPT_S, idempotent=False)
@@ -103,8 +105,9 @@ class RawJobs:
 
     # ------------------------------------------------ claiming
 
-    async def claim(self, claims: list[Claim], due_s: float | None) -> None:
-        """Wait until a job is claimed and added to ``claims``, or until ``due_s``."""
+    async def claim(self, claims: list[Claim], due_s: float | None) -> float:
+        """Wait until a job is claimed and added to ``claims``, or until ``due_s``. Returns when it last woke up."""
+        awake_s = now_s()
         alarm = Alarm(self._db, self._claims, self._prefix + b"job0")
         told: list[bytes] = []
 
@@ -120,6 +123,8 @@ class RawJobs:
                 await alarm.wait(left_s, matters)
             else:
                 await alarm.set()
+            awake_s = now_s()
+        return awake_s
 
     async def _poll(self, claims: list[Claim], told: list[bytes]) -> bool:
         ids = await self._ids(b"", PAGE_JOBS)

@@ -8,9 +8,10 @@ from itertools import accumulate
 
 from flaredb.model.commands import DELETE, PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation, Request
 from flaredb.store.watches.range_index import RangeIndex
-from flaredb.txn.commits import Commits, ReadCommits
+from flaredb.store.watches.turns import Turn, Turns
+from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.feed import Backfill, Feed
-from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock
+from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, has_value
 from flaredb.txn.spans import NO_SPANS, Spans, interval_of
 from flaredb.txn.view import View
 
@@ -30,7 +31,7 @@ FEEDS_PER_RANGE_MAX = 8
 class KeptFeed:
     """A feed, and those who wait for it."""
 
-    __slots__ = ("asked_ms", "feed", "mark", "marked_ms", "scan", "stamp", "waiting")
+    __slots__ = ("asked_ms", "feed", "mark", "marked_ms", "scan", "stamp", "turns", "waiting")
 
     def __init__(self, feed: Feed, stamp: int, now_ms: int) -> None:
         self.feed = feed
@@ -40,19 +41,16 @@ class KeptFeed:
         """Changes whenever a read may find more."""
         self.waiting: list[tuple[Request, int]] = []
         """Requests, and when they are answered in any case."""
+        self.turns = Turns()
         self.asked_ms = self.marked_ms = now_ms
         self.mark = feed.since
         """How far it had been read at ``marked_ms``."""
-
-    def add(self, request: Request, due_ms: int) -> None:
-        """Let a request wait until the stamp changes, or until ``due_ms``."""
-        self.waiting.append((request, due_ms))
 
 
 class RegionFeeds:
     """The feeds of a region, for as long as its range and its leader stay the same."""
 
-    __slots__ = ("_backfill", "_index", "_locked", "_stamps", "scanning", "version", "woken")
+    __slots__ = ("_backfill", "_index", "_locked", "_stamps", "_with_turns", "scanning", "version", "woken")
 
     def __init__(self, version: int, stamps: Iterator[int], backfill: Backfill = lambda *_: iter(())) -> None:
         """``stamps``: numbers that no other feed has, here or elsewhere."""
@@ -61,6 +59,8 @@ class RegionFeeds:
         self._index: RangeIndex[list[KeptFeed]] = RangeIndex()
         self._locked: dict[KeptFeed, None] = {}
         """The feeds that may have locks."""
+        self._with_turns: dict[KeptFeed, None] = {}
+        """Those that may have watches which take turns."""
         self.scanning: deque[KeptFeed] = deque()
         self.woken: list[Request] = []
         """Requests that wait no longer. They are to be answered."""
@@ -123,6 +123,14 @@ class RegionFeeds:
         """The feed that gave this stamp, if it has not changed since."""
         return next((kept for kept in self._index.ranges.get((start, end), ()) if kept.stamp == stamp), None)
 
+    def add(self, kept: KeptFeed, request: Request, command: AwaitCommits, now_ms: int) -> None:
+        """Let a request wait until the feed's stamp changes, or until its time is up."""
+        if command.turn_ms:
+            kept.turns.add(Turn(request, kept.stamp, now_ms + command.wait_ms, now_ms + command.turn_ms))
+            self._with_turns[kept] = None
+        else:
+            kept.waiting.append((request, now_ms + command.wait_ms))
+
     def note(self, operations: Iterable[Operation]) -> None:
         """Take operations that are being applied."""
         holding = self._index.holding
@@ -141,7 +149,7 @@ class RegionFeeds:
                 for feeds in holding(key):
                     for kept in feeds:
                         if kept.feed.note_version(key, operation[3]) and kept.scan is None:
-                            self.wake(kept)
+                            self.wake(kept, turns=int(has_value(operation[3], 0)))
 
     def note_spans(self, before: Spans | None, after: Spans | None) -> None:
         """Take a change of the region's spans."""
@@ -153,16 +161,18 @@ class RegionFeeds:
                 kept.feed.note_ended(had - has)
                 self.wake(kept)
 
-    def wake(self, kept: KeptFeed) -> None:
-        """Let the watches of a feed read again."""
+    def wake(self, kept: KeptFeed, turns: int = 1) -> None:
+        """Let the watches of a feed read again; of those that take turns, only so many."""
         kept.stamp = next(self._stamps)
+        if kept.turns.waiting:
+            self.woken += kept.turns.wake(turns)
         if kept.waiting:
             self.woken += [request for request, _ in kept.waiting]
             kept.waiting = []
 
     def drop(self, kept: KeptFeed) -> None:
         """Forget a feed. Its watches begin another."""
-        self.wake(kept)
+        self.wake(kept, turns=len(kept.turns.waiting))
         self._locked.pop(kept, None)
         if kept.scan is not None:
             self.scanning.remove(kept)
@@ -177,7 +187,14 @@ class RegionFeeds:
         self._locked = {kept: None for kept in self._locked if kept.feed.has_locks}
         for kept in self._locked:
             if kept.scan is None:
-                self.wake(kept)
+                self.wake(kept, turns=0)
+
+    def give_turns(self, now_ms: int) -> None:
+        """Wake the watches whose turn has come by the clock."""
+        self._with_turns = {kept: None for kept in self._with_turns if kept.turns.waiting}
+        for kept in self._with_turns:
+            kept.asked_ms = now_ms
+            self.woken += kept.turns.tick(kept.stamp, now_ms)
 
     def tidy(self, now_ms: int) -> None:
         """End waits whose time is up, and free memory."""
