@@ -114,13 +114,19 @@ def test_a_forced_lock_whose_answer_was_lost_does_not_hide_its_conflict() -> Non
     assert isinstance(rig.do(lock(ts, KEY)).errors[0], WriteConflict)
 
 
-def overlap(rig: Rig) -> None:
+def overlap(rig: Rig, pause_ms: int = 0) -> None:
+    """Let a prewrite follow a commit."""
+    ts, commit_ts = locked_async(rig, key := b"of an earlier transaction")
+    token = rig.ask(commit(ts, commit_ts, key))
+    rig.round(pause_ms and 1)
+    rig.run_for(pause_ms)
     rig.do(prewrite(rig.take_ts(), b"of another transaction"))
+    assert rig.answered(token).error is None
 
 
-def test_the_commit_of_a_lone_transaction_does_not_wait() -> None:
+def test_a_commit_does_not_wait_in_a_store_whose_writers_pause() -> None:
     rig = Rig()
-    overlap(rig)
+    overlap(rig, 5 * CLEAN_UP_MS)
     ts, commit_ts = locked_async(rig)
     before = last_index(rig)
     rig.ask(commit(ts, commit_ts, KEY))
@@ -130,8 +136,8 @@ def test_the_commit_of_a_lone_transaction_does_not_wait() -> None:
 
 def test_a_commit_that_only_cleans_up_shares_the_next_entry() -> None:
     rig = Rig()
-    ts, commit_ts = locked_async(rig)
     overlap(rig)
+    ts, commit_ts = locked_async(rig)
     before = last_index(rig)
     token = rig.ask(commit(ts, commit_ts, KEY))
     rig.round(1)

@@ -4,9 +4,8 @@ Most of an entry's cost does not depend on its size: messages, steps and syncs o
 small writes wait for the entry before them, as in Nagle's algorithm (RFC 896). With few clients they do not wait.
 
 The commit of an async commit's locks, or of secondary keys, only cleans up: the transaction is committed already, and
-clients send it in the background. So it waits for another command of the region, if another transaction has written to
-the store since its prewrite. A lone client's commit does not wait: while it is unanswered, client and store would take
-the next transaction for one of a crowd, and batch its requests. Whoever meets one of its locks ends the wait.
+clients send it in the background. So it waits for another command of the region, if the store's last commit was soon
+followed by a prewrite, of the same client or another. Whoever meets one of its locks ends the wait.
 """
 
 from __future__ import annotations
@@ -61,11 +60,9 @@ def _are_few_behind_entry(store: StoreState, peer: Peer) -> bool:
 
 def _only_clean_up(store: StoreState, peer: Peer) -> bool:
     txns = peer.txns
-    if txns is None or peer.writes.requests or txns.is_hurried:
+    if txns is None or peer.writes.requests or txns.is_hurried or store.delays.pause_ms > CLEAN_UP_MS:
         return False
     if not 0 < len(txns.ready) == len(txns.waiting) <= CLEAN_UPS_MAX or type(txns.ready[-1].command) is not Commit:
-        return False
-    if type(first := txns.ready[0].command) is not Commit or first.start_ts == store.delays.last_writer_ts:
         return False
     return all(pending.only_cleans_up or _cleans_up(store, pending) for pending in txns.ready)
 

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from flaredb.model.ids import RegionId
-from flaredb.txn.commands import Prewrite
+from flaredb.txn.commands import Commit, Prewrite
 
 
 class WriteDelays:
     """Which regions wait, and until when. Their requests stay with the replicas."""
 
-    __slots__ = ("closing", "delayed", "held_until_ms", "last_writer_ts")
+    __slots__ = ("_commit_ms", "closing", "delayed", "held_until_ms", "pause_ms")
 
     def __init__(self) -> None:
         self.delayed: dict[RegionId, int] = {}
@@ -20,13 +21,16 @@ class WriteDelays:
         """All writes of the store wait until then."""
         self.closing: dict[RegionId, int] = {}
         """Regions whose writes wait so that a merge can close them (store/ranges/merging.py), and until when."""
-        self.last_writer_ts = 0
-        """The start timestamp of the last prewrite that came to the store."""
+        self.pause_ms = math.inf
+        """How long it last took until a prewrite followed a commit in this store."""
+        self._commit_ms: int | None = None
 
-    def note_command(self, command: object) -> None:
+    def note_command(self, command: object, now_ms: int) -> None:
         """Take a transactional command that has been admitted."""
-        if isinstance(command, Prewrite):
-            self.last_writer_ts = command.start_ts
+        if type(command) is Commit:
+            self._commit_ms = now_ms
+        elif self._commit_ms is not None and isinstance(command, Prewrite):
+            self.pause_ms, self._commit_ms = now_ms - self._commit_ms, None
 
     def hold(self, until_ms: int) -> None:
         """Let all writes wait."""
