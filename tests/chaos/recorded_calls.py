@@ -10,6 +10,7 @@ import flaredb
 from flaredb.client.core.txn.reads.replica_reads import ReplicaReads
 from flaredb.client.runtime.clock import now_s
 from flaredb.sim.machines.eager_choice import EagerChoice
+from flaredb.tuples import pack
 from tests.chaos.history import Outcome
 from tests.chaos.workload import Workload
 from tests.patience import HANG_S
@@ -22,6 +23,8 @@ WRITES = ("put", "put_many", "delete", "delete_range", "increment", "compare_and
 TABLE_CALLS = ("put_record", "insert_record", "delete_record", "index_page", "feed")
 RECORDS = range(len(KEYS), 2 * len(KEYS))
 """The ids of a table's records, which the model takes for further keys."""
+TABLE_BOUNDS = [pack(("table", "records", *part)) for part in [("index",), *(("row", at) for at in RECORDS[::2])]]
+"""Here the table can be divided into its definition, its entries, and four regions of rows."""
 VALUE_STEP = 1000
 """Each write has a value of its own, with room for the increments that follow it."""
 IMPATIENT_S, PATIENT_S = 0.4, 20.0

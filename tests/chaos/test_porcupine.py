@@ -9,13 +9,20 @@ from collections import Counter
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
+from threading import Lock
 from unittest.mock import Mock
 
 import pytest
 
+from flaredb.client.core.steps import Wait
+from flaredb.client.core.txn.reads import single_lists
+from flaredb.client.core.txn.shared.read_credit import ReadCredit
 from flaredb.client.tables import sync_reads
+from flaredb.local.waiting import wait_until
+from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster
-from tests.chaos.recorded_calls import KEYS, RecordedCalls, now_us
+from flaredb.txn.commands import MAX_TS, KvBatchGet
+from tests.chaos.recorded_calls import KEYS, TABLE_BOUNDS, RecordedCalls, now_us
 from tests.chaos.region_changes import RegionChanges
 from tests.chaos.workload import Setting, await_progress, summary
 from tests.client.direct_rig import direct  # noqa: F401
@@ -55,7 +62,7 @@ def check(tmp_path_factory):
 
 def disturb(cluster, workload, chance, events):
     """Each kind of change meets each fault. All kinds of calls must succeed during the fault, and after it."""
-    changes = RegionChanges(cluster, KEYS, chance)
+    changes = RegionChanges(cluster, [*KEYS, *TABLE_BOUNDS], chance)
 
     @contextlib.contextmanager
     def noted(tag, description):
@@ -127,6 +134,59 @@ def test_calls_are_strictly_serializable_while_regions_change_and_servers_fail(
             f"\n  Porcupine accepts {len(workload.calls):,} calls; done/unknown/refused: {summary(workload.outcomes)}"
             f"; direct requests answered: {dict(Counter(direct.answered))}, failed: {dict(Counter(direct.failed))}"
         )
+
+
+class TableCalls(RecordedCalls):
+    KINDS = ("put_record", "put_record", "index_page", "feed", "feed")
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("has_limit", [True, False], ids=["as they are", "without the limit"])
+def test_pages_whose_rows_lie_on_other_stores(check, has_limit, tmp_path, monkeypatch):
+    """One reader at a time pauses before it asks a store for rows, until the others have made a dozen calls."""
+    get, pages, chance, pausing, workloads = single_lists._Read._get, set(), random.Random(1), Lock(), []
+
+    def late_get(read, *arguments):
+        calls = workloads[-1].calls
+        if chance.random() < 0.5 and pausing.acquire(blocking=False):
+            try:
+                before, until_ms = len(calls), read._core.now_ms() + 5_000
+                while len(calls) < before + 12 and read._core.now_ms() < until_ms:
+                    yield Wait(20)
+            finally:
+                pausing.release()
+        yield from get(read, *arguments)
+        if not read._is_refused:
+            pages.add(read)
+
+    monkeypatch.setattr(single_lists._Read, "_get", late_get)
+    monkeypatch.setattr(ReadCredit, "may_try", lambda *_: True)
+    monkeypatch.setattr("flaredb.testing.cluster.START_DEADLINE_S", HANG_S)
+    if not has_limit:
+        monkeypatch.setattr(single_lists, "KvBatchGet", lambda keys, _, **more: KvBatchGet(keys, MAX_TS, **more))
+
+    def run(number):
+        bounds = [f"hex:{encode_memcomparable(key).hex()}" for key in TABLE_BOUNDS]
+        with Cluster(4, split_keys=bounds[:-1], directory=tmp_path / f"cluster-{number}") as cluster:
+            changes, workload = (
+                RegionChanges(cluster, TABLE_BOUNDS[-2:], chance),
+                TableCalls(Setting(cluster.url, number, pace_s=0.02)),
+            )
+            workloads.append(workload)
+            with workload:
+                for change in (changes.move, changes.split, changes.move) if has_limit else (None,):
+                    if change:
+                        changes.carry_out(change, lambda _: None)
+                    wanted = len(pages) + (15 if has_limit else 40)
+                    assert wait_until(lambda: len(pages) >= wanted, HANG_S), "pages do without a timestamp"  # noqa: B023
+                workload.finish()
+        check((FAILURES if has_limit else tmp_path) / "pages", workload.calls)
+
+    if has_limit:
+        run(0)
+    else:
+        with pytest.raises(AssertionError, match="is Illegal"):
+            list(map(run, range(10)))
 
 
 def call(began, ended, *steps, unknown=False):

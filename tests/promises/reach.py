@@ -28,7 +28,7 @@ DECISIONS = [
     ("local_latches", LocalLatches, "changed_since", lambda key, *_: key is not None),
     ("write_lock_waits", deciding, "command_waits", is_called),
     ("single_gets", single_calls, "_get_newest", is_called),
-    ("single_gets", single_reads, "_may_try", is_called),
+    ("single_gets", single_reads, "may_try", is_called),
     ("outcome_cache", Outcomes, "of", lambda ts, *_: ts is not None),
     ("read_cache", ReadCache, "get", is_true),
     ("read_cache", ReadCache, "page_at", is_true),

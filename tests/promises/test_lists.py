@@ -16,6 +16,8 @@ from tests.promises.rig import Rig
 from tests.promises.test_reads import sent
 
 ROWS, ENTRIES = pack(("table", "posts", "row")), pack(("table", "posts", "index"))
+WIDE = [ENTRIES, ROWS, *(ROWS + pack((number,)) for number in range(8, 96, 8))]
+"""The definition and the entries have a region each, and the rows have twelve."""
 QUERIES = {"page": {"prefix": 1}, "feed": {"prefixes": [0, 1, 3], "reverse": True}}
 each_query = pytest.mark.parametrize("query", QUERIES.values(), ids=QUERIES)
 
@@ -45,6 +47,7 @@ def expected(model, prefix=None, prefixes=None, reverse=False):
 
 
 async def split(rig, key):
+    rig.cluster.options.regions_max = 100
     Admin(rig.cluster).split_at([bound := encode_key(key)])
     while all(peer.region.start_key != bound for peer in rig.cluster.stores[0].store.peers.values()):
         await asyncio.sleep(0.1)
@@ -64,7 +67,7 @@ def become_tikv(db):
 
 @each_query
 @pytest.mark.parametrize("bounds", [[], [ROWS], [ROWS + pack((8,)), ROWS + pack((97,))]], ids=len)
-def test_a_page_takes_one_request_and_one_for_each_other_region_of_its_rows(query, bounds):
+def test_a_page_takes_one_request_and_with_a_timestamp_one_for_each_other_region_of_its_rows(query, bounds):
     async def pages(db, posts, model):
         cursor = None
         for at in (0, 5):
@@ -72,12 +75,12 @@ def test_a_page_takes_one_request_and_one_for_each_other_region_of_its_rows(quer
             assert page.records == expected(model, **query)[at : at + 5]
             others = {sum(bound <= ROWS + pack((post.id,)) for bound in bounds) for post in page.records} - {0}
             version, requests, cursor = db.link.sent[0].version, sent(db), page.cursor
-            assert (requests["ListEntries"], requests.total()) == (1, 1 + len(others))
+            assert (requests["ListEntries"], requests.total()) == (1, 1 if version == MAX_TS else 1 + len(others))
         return version
 
     async def test(rig):
         db, posts, model = await filled(rig)
-        assert (await pages(db, posts, model) == MAX_TS) == (not bounds)
+        assert await pages(db, posts, model) == MAX_TS
         async with db.snapshot() as moment:
             assert await pages(db, posts.within(moment), model) == moment.ts
         async with db.transaction() as txn:
@@ -100,7 +103,8 @@ def test_only_a_page_that_reaches_the_end_of_a_region_asks_the_next(reverse):
                     sent(db)
                     page, requests = await table.index("author").page(1, limit=limit, reverse=reverse), sent(db)
                     assert page.records == expected(model, 1, reverse=reverse)[:limit]
-                    assert (requests["ListEntries"], requests["KvScan"], requests["KvBatchGet"]) == (lists, 0, 1)
+                    gets = int(table is not posts or lists > 1)
+                    assert (requests["ListEntries"], requests["KvScan"], requests["KvBatchGet"]) == (lists, 0, gets)
 
     Rig((), [ROWS]).run(test)
 
@@ -204,7 +208,7 @@ async def disturb(rng, rig, posts, model, kind):
 KINDS = ["move", "expiry", "rows deleted as a range", "entries deleted as a range", "stale entry"]
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (1, 2))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (1, 2, 3))])
 def test_lists_equal_a_model(seed):
     async def test(rig):
         rng, (db, posts, model) = Random(seed), await filled(rig)
@@ -221,4 +225,4 @@ def test_lists_equal_a_model(seed):
                 await posts.within(txn).put(own)
                 await compare(rng, posts.within(txn), model)
 
-    Rig().run(test)
+    (Rig((), WIDE, stores=3) if seed == 3 else Rig()).run(test)

@@ -4,8 +4,12 @@ import asyncio
 from itertools import cycle
 
 from flaredb import aio
+from flaredb.client.core.steps import Wait
 from flaredb.client.core.txn.commit import protocol
+from flaredb.client.core.txn.reads import single_lists
+from flaredb.client.core.txn.shared.read_credit import ReadCredit
 from flaredb.client.tables import aio_loading, aio_updates
+from flaredb.pd.cluster.schedule_messages import AddOperator
 from flaredb.recipes.aio import Job
 from flaredb.recipes.aio.database_jobs import DatabaseJobs
 from flaredb.rpc.timestamps import Timestamps
@@ -13,10 +17,11 @@ from flaredb.sim.application import processes
 from flaredb.sim.application.accounts import Accounts
 from flaredb.sim.application.deliveries import Parcel
 from flaredb.sim.application.numbers import IN_A_ROW, Numbers
+from flaredb.sim.workloads.admin import Admin
 from flaredb.store.txn import single_gets
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.store.txn.single_gets import SingleGets
-from flaredb.txn.commands import KvBatchGet, KvScan
+from flaredb.txn.commands import MAX_TS, KvBatchGet, KvScan
 
 from .mutant import Mutant
 from .shapes import application, only_calls, with_late_syncs
@@ -32,6 +37,28 @@ def _forgotten(kind):
         return true(SingleGets(self._pd_time) if isinstance(read, kind) else self, read, *more)
 
     return [(SingleGets, "note_read", note_read)]
+
+
+def _rows_without_a_limit():
+    return [(single_lists, "KvBatchGet", lambda keys, _limit, **fields: KvBatchGet(keys, MAX_TS, **fields))]
+
+
+def _late_rows(read, keys, get_all=single_lists._Read._get_all):
+    yield Wait(100)
+    yield from get_all(read, keys)
+
+
+def _move_a_leader(admin):
+    if regions := admin._regions():
+        admin._call(AddOperator(admin._operator("leader", admin._rng.choice(regions))))
+
+
+LATE_ROWS = (
+    *only_calls(Accounts, "transfer", "read_all", "read_all", "read_all"),
+    (single_lists._Read, "_get_all", _late_rows),
+    (ReadCredit, "may_try", lambda *_: True),
+    (Admin, "act", _move_a_leader),
+)
 
 
 def _late_response_serves_the_next():
@@ -140,6 +167,16 @@ APPLICATION_MUTANTS += (
         with_late_syncs(ACCOUNTS),
         seconds=8,
         setup=only_calls(Accounts, "update", "read_twice"),
+    ),
+    Mutant(
+        "rows of other stores that are read without the list's limit",
+        _rows_without_a_limit,
+        10,
+        "half a transfer",
+        application("accounts", {"split_ms": 100, "order_ms": 100}, regions_max=12),
+        seconds=4,
+        first_seed=2,
+        setup=LATE_ROWS,
     ),
     Mutant(
         "a late timestamp that serves the next callers",

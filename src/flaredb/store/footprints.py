@@ -118,7 +118,7 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     raw.LongWrite: lambda c: Footprint(WRITE, (c.lowest_key, c.highest_key), c.count, size_bytes=c.size_bytes),
     raw.TxnWrite: _of_txn_write,
     txn.KvGet: lambda c: Footprint(GET, (c.key,), 1, True, _VALUE),
-    txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys), True, _VALUE),
+    txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys) + len(c.other_keys), True, _VALUE),
     txn.ListEntries: _of_list,
     txn.CheckReads: _of_check,
     txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),

@@ -11,7 +11,7 @@ from typing import Any
 from flaredb.model.pages import has_only_values
 from flaredb.model.releases import STORE_VERSION
 from flaredb.model.timestamps import first_timestamp
-from flaredb.store.txn.single_gets import is_cut, is_single_read, refuse_read
+from flaredb.store.txn.single_gets import is_cut, refuse_read
 from flaredb.store.watches.feeds import RegionFeeds
 from flaredb.txn.answers import Deadlock, Locked, PairsAnswer, PessimisticLockAnswer, PrewriteAnswer, WaitForEntry
 from flaredb.txn.change_index import rows_of_writes
@@ -24,6 +24,7 @@ from flaredb.txn.commands import (
     ReadCommand,
     ResolveLock,
     VersionRead,
+    is_single_read,
 )
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.decide import decide, ts_read
@@ -76,6 +77,7 @@ class MemoryTransactions:
                 found = read(command, for_readers(self._rows, self._spans, command))
                 if isinstance(found, PairsAnswer) and is_single_read(command):
                     found.is_remembered = has_only_values(found.pairs)
+                    found.limit_ts = self._max_ts
                     if found.is_remembered and is_cut(command, found):
                         return refuse_read()
                 return found

@@ -38,7 +38,7 @@ _Entry = tuple[bytes, int, Any]
 def list_entries(
     command: ListEntries, region: tuple[bytes, bytes], scan_each: ScanEach, batch_get: BatchGet
 ) -> Generator[int, None, PairsAnswer]:
-    """Yields the bytes that each step has read. ``region``: its encoded bounds. Pre: the ranges lie in it."""
+    """Yields the bytes that each step has read. ``region``: its encoded bounds. Pre: the ranges can be read."""
     listing, merge, read_bytes = command.listing, _Merge(command), 0
     for size_bytes in merge.run(scan_each):
         yield size_bytes
@@ -65,10 +65,12 @@ def list_entries(
 
 
 def _readable(keys: list[bytes], command: ListEntries, region: tuple[bytes, bytes]) -> list[bytes]:
-    """The keys whose values this region can tell now. The client asks for the others itself."""
+    """The keys whose values the store can tell now. The client asks for the others itself."""
     low, high, committing = plain_key_from(region[0]), plain_key_from(region[1]), command.committing
     stem = command.listing.stem
     has_stem = low <= stem and (not region[1] or (stem < high and not high.startswith(stem)))
+    if command.reach is not None and not has_stem:
+        return command.reach([key for key in keys if len(key) <= KEY_SIZE_BYTES_MAX])
     if has_stem and not committing and max(map(len, keys), default=0) <= KEY_SIZE_BYTES_MAX:
         return keys
     return [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
+from dataclasses import replace
 from functools import partial
 from itertools import chain, compress, groupby
 from operator import itemgetter
@@ -161,6 +162,8 @@ def read_slices(
         return (yield from _scan_lock(command, view, region))
     answer = PairsAnswer([])
     if isinstance(command, KvBatchGet):
+        if command.reach is not None:
+            command = replace(command, keys=command.keys + command.reach(command.other_keys))
         return (yield from _page(_batch_get(command, view, answer), answer, len(command.keys), command.page_bytes))
     if isinstance(command, RangeQuery):
         return (yield from _query(command, view, region, sample))
@@ -192,7 +195,8 @@ def _query(
 def _extra_value(scan: KvScan | ListEntries, view: View, region: _Bounds) -> bytes | None:
     encoded = encode_key(scan.extra_key)
     if encoded < region[0] or b"" < region[1] <= encoded:
-        return None
+        if not (type(scan) is ListEntries and scan.reach is not None and scan.reach([scan.extra_key])):
+            return None
     value = get(KvGet(scan.extra_key, scan.version, scan.resolved_locks, scan.committed_locks), view)
     return value if type(value) is bytes and len(value) <= EXTRA_BYTES_MAX else None
 
@@ -298,7 +302,7 @@ def get_few(command: KvBatchGet, view: View) -> PairsAnswer | None:
 
     It knows only unlocked keys whose newest version is visible, short and without expiry.
     """
-    if len(command.keys) > FEW_KEYS or command.need_commit_ts:
+    if len(command.keys) > FEW_KEYS or command.need_commit_ts or command.other_keys:
         return None
     answer, version = PairsAnswer([]), command.version.to_bytes(8, "big")
     for key in command.keys:

@@ -13,7 +13,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Region
 from flaredb.server.rights.commands import check
 from flaredb.server.rights.scans import clip
-from flaredb.txn.commands import KvScan, ListEntries
+from flaredb.txn.commands import KvBatchGet, KvScan, ListEntries
 from flaredb.txn.listing import Listing
 
 KEYS = [bytes(key) for size in range(4) for key in itertools.product((0, 1, 2, 255), repeat=size)]
@@ -66,3 +66,10 @@ def test_a_list_that_has_followed_rows_needs_all_of_them_when_rights_have_change
     check(ListEntries(b"b", b"bz", 1, listing=Listing(ranges, 1, stem=b"r1", followed=1)), access)
     with pytest.raises(Denied):
         check(ListEntries(b"b", b"bz", 1, listing=Listing(ranges, 1, stem=b"r", followed=1)), access)
+
+
+def test_a_batch_needs_the_right_to_its_keys_in_other_regions():
+    access = Access("a", Grant({b"b": False, b"r1": False}))
+    check(KvBatchGet([b"b1"], 1, other_keys=[b"r1"]), access)
+    with pytest.raises(Denied):
+        check(KvBatchGet([b"b1"], 1, other_keys=[b"r1", b"r2"]), access)

@@ -1,6 +1,7 @@
 """The entries that a store merges, and the rows that it follows, are read like any others (ADR 111)."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -13,7 +14,7 @@ from flaredb.txn.commands import MAX_TS, Isolation, ListEntries
 from flaredb.txn.listing import ENTRIES_MAX, Listing
 from flaredb.txn.rows import encode_key
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
-from flaredb.wire.txn_requests import _read_list
+from flaredb.wire.txn_requests import _read_list, read_scan
 from tests.store.txn.rig import Rig, prewrite
 from tests.store.txn.test_single_gets import is_refused
 
@@ -149,3 +150,20 @@ def test_a_merge_among_very_many_rows_without_a_value_is_given_up(rig, monkeypat
 def test_an_invalid_listing_is_refused(fields):
     with pytest.raises(InvalidRequest):
         _read_list(pb.ScanRequest(version=1, page_bytes=1, listing=msgspec.msgpack.encode(fields)))
+
+
+@pytest.mark.parametrize(
+    ("others", "reaches", "isolation"),
+    [
+        (RANGES[1:], False, Isolation.RC_CHECK_TS),
+        (RANGES[1:], True, Isolation.SI),
+        (RANGES, True, Isolation.RC_CHECK_TS),
+        ("no ranges", True, Isolation.RC_CHECK_TS),
+    ],
+)
+def test_invalid_ranges_of_other_regions_are_refused(others, reaches, isolation):
+    fields = {"listing": msgspec.msgpack.encode([RANGES[:1], 1]), "other_ranges": msgspec.msgpack.encode(others)}
+    context = pb.Context(isolation_level=isolation).SerializeToString()
+    request = Mock(version=1, page_bytes=1, context=context, reaches=reaches, checks=b"", extra_key=b"", **fields)
+    with pytest.raises(InvalidRequest, match="listing"):
+        read_scan(request, None)

@@ -31,13 +31,25 @@ class OneRequest[T](Generator[Step, Any, T]):
     ``conclude`` turns its result into that of the call, or into UNDECIDED. The same rule holds for it.
     ``whole`` makes the plan of the call. It takes what is left of the first plan, or None if that has not begun.
     ``ticket``: that of the call, if it is new work.
+    ``is_series``: the first plan is a read that stays fit for any thread, so its caller sends its next requests too.
 
     A write has ``settles``, which tells whether an outcome ends the call. The caller's thread passes only such a one
     on. After any other, and without one, the whole plan runs even if the caller gives up. Its ``conclude`` also
     takes a response that has committed the write, for the case that another thread has the plan.
     """
 
-    __slots__ = ("_begun", "_plan", "_resume", "conclude", "first", "on_outcome", "settles", "ticket", "whole")
+    __slots__ = (
+        "_begun",
+        "_plan",
+        "_resume",
+        "conclude",
+        "first",
+        "is_series",
+        "on_outcome",
+        "settles",
+        "ticket",
+        "whole",
+    )
 
     _begun: Plan[Any]
 
@@ -48,11 +60,12 @@ class OneRequest[T](Generator[Step, Any, T]):
         whole: Callable[[Plan[U] | None], Plan[T]],
         ticket: Ticket | None = None,
         settles: Callable[[Any], bool] | None = None,
+        is_series: bool = False,
     ) -> None:
         self.first: Callable[[], Plan[Any]] = first
         self.conclude: Callable[[Any], T] = conclude
         self.whole: Callable[[Plan[Any] | None], Plan[T]] = whole
-        self.ticket, self.settles = ticket, settles
+        self.ticket, self.settles, self.is_series = ticket, settles, is_series
         self.on_outcome: Callable[[AskStore, Any], None] | None = None
         """Is told of a request that the caller has sent, which the whole plan does not yield."""
         self._resume: Resume | None = None

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from flaredb.client.core.limits import Timeout
@@ -30,15 +31,17 @@ def run_directly[T](runner: Runner, request: OneRequest[T], timeout: Timeout) ->
     if thread is None or (path := thread.direct) is None or not _may_begin(runner, thread, path, request):
         return runner.run(request.general(), timeout)
     step = request.begin()
-    if type(step) is AskTxnStore and path.links.has_link(step.route.store_id):
+    while type(step) is AskTxnStore and path.links.has_link(step.route.store_id):
         if request.settles:
             outcome, moved = _write(runner, thread, path, request, step, timeout)
             if moved is not None:
                 return moved.result() if outcome is None else request.conclude(outcome)
         elif type(outcome := _ask(path, request, step, runner.is_open)) in FAILURES:
-            return runner.run(request.continued(lambda: request.advance(outcome)), timeout)
+            return runner.run(request.continued(partial(request.advance, outcome)), timeout)
         if outcome is not UNSENT:
             step = request.advance(outcome)
+        if outcome is UNSENT or not request.is_series:
+            break
     if type(step) is Ended and (result := request.conclude(step.result)) is not UNDECIDED:
         return result
     return runner.run(request.continued(lambda: step), timeout)
@@ -95,9 +98,10 @@ def _write[T](
 
 
 def _ask[T](path: DirectPath, request: OneRequest[T], step: AskTxnStore, is_wanted: Callable[[], object]) -> Any:
-    call = path.driver.transactional().direct_call(step, request.ticket)
+    ticket = None if request.ticket is None or request.ticket.is_admitted else request.ticket
+    call = path.driver.transactional().direct_call(step, ticket)
     outcome = path.links.ask(step.route.store_id, call, is_write=request.settles is not None, is_wanted=is_wanted)
-    if request.ticket is not None and outcome is not UNSENT:
+    if ticket is not None and outcome is not UNSENT:
         outcome = call.heard(outcome)
     if request.on_outcome is not None and outcome is not UNSENT:
         request.on_outcome(step, outcome)

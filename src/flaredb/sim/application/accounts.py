@@ -90,7 +90,12 @@ class Accounts(Part):
     def races(self) -> list[list[Call]]:
         """See Part."""
         overtaking: list[Call] = [self.update, self.read_after_snapshot]
-        return [*[overtaking] * 3, [self.update, self.read_twice], [self.transfer, self.read], [self.outrank]]
+        return [
+            *[overtaking] * 3,
+            [self.update, self.read_twice],
+            [self.transfer, self.read, self.read_all],
+            [self.outrank],
+        ]
 
     async def prepare(self, on: Connection) -> None:
         """See Part."""
@@ -172,6 +177,11 @@ class Accounts(Part):
         else:
             async with on.db.transaction() as txn:
                 await self._checked(self._query(), table.within(txn), known)
+
+    async def read_all(self, on: Connection) -> None:
+        """List all rows by an index whose entries never change. Once regions have split, that takes several stores."""
+        query = _listing("by_number", self.rng.choice(([], [*NUMBERS])), False, 100)
+        await self._checked(query, on.declared(_table), self._newest)
 
     async def read_after_snapshot(self, on: Connection) -> None:
         """A write that a read has missed must not commit into a snapshot that was taken before that read."""

@@ -15,6 +15,7 @@ below zero can mean that the client's clock has stood still, so that proves noth
 
 The proof covers the rows, but no time that the store learns after c. So a request loses its stamp if it is parked, or
 is decided at a timestamp that the store chooses. Values expire by a time from before the lease (txn/expiring.py).
+A list tells its client how long the lease goes on, and the client drops a response that arrives later (reach.py).
 """
 
 from __future__ import annotations
@@ -25,6 +26,9 @@ from flaredb.store.replicas.peer import Peer
 
 _SLOWEST = (100 - CLOCK_RATE_PERCENT) / (100 + CLOCK_RATE_PERCENT)
 """The rate of the client's clock by the leader's is at least this."""
+
+ENDLESS_MS = 3_600_000
+"""In place of the length of a lease that nobody can end."""
 
 _ROUNDING_MS = 2
 """Largest error of two differences of readings in whole milliseconds."""
@@ -53,10 +57,14 @@ class ClientClock:
 
     def shows_running(self, sent_ms: int, start_ms: int, lease_ms: int) -> bool:
         """True if a lease that began at the store's time ``start_ms`` had not ended at the client's ``sent_ms``."""
+        return self.left_ms(sent_ms, start_ms, lease_ms) > 0
+
+    def left_ms(self, sent_ms: int, start_ms: int, lease_ms: int) -> float:
+        """How much of that lease is known to have been left then."""
         for earlier in (self._newer, self._older):
             if earlier is not None and earlier[1] < start_ms:
-                return abs(sent_ms - earlier[0] - (start_ms - earlier[1]) * _SLOWEST + _ROUNDING_MS) < lease_ms
-        return False
+                return lease_ms - abs(sent_ms - earlier[0] - (start_ms - earlier[1]) * _SLOWEST + _ROUNDING_MS)
+        return 0
 
 
 Stamp = tuple[ClientClock, int]
@@ -80,4 +88,22 @@ def covers(peer: Peer, stamp: Stamp | None, clocks: ClusterClock) -> bool:
         node.in_lease()
         and node.commit_to_current_term()
         and client.shows_running(sent_ms, node.lease_start(), lease_ms)
+    )
+
+
+def left_ms(peer: Peer, stamp: Stamp | None) -> int:
+    """For so long after it was sent, a request's lease goes on by its client's clock. Pre: it ``covers`` the stamp."""
+    node = peer.node
+    if stamp is None or node.has_one_voter():
+        return ENDLESS_MS
+    return max(int(stamp[0].left_ms(stamp[1], node.lease_start(), node.lease_length)), 1)
+
+
+def can_read(peer: Peer, stamp: Stamp | None, clocks: ClusterClock) -> bool:
+    """True if a lease covers the request, and the replica has all committed rows."""
+    return (
+        covers(peer, stamp, clocks)
+        and peer.node.committed <= peer.applied_index
+        and peer.install is None
+        and peer.long_write is None
     )

@@ -37,6 +37,11 @@ class Traffic:
         self.bytes_read += bytes_read
         self.keys_read += keys_read
 
+    def move_reads(self, other: Traffic, bytes_read: int, keys_read: int) -> None:
+        """Count these for another region instead."""
+        self.add(0, 0, -bytes_read, -keys_read)
+        other.add(0, 0, bytes_read, keys_read)
+
     def keep_samples(self, samples: tuple[KeySample, ...]) -> None:
         """Replace the samples of where the traffic was."""
         self.key_samples = samples

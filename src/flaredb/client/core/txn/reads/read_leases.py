@@ -75,6 +75,11 @@ def note_read(core: TxnCore, key: bytes, ts: int) -> Plan[int]:
     return ASKS_LEASE
 
 
+def note_need(core: TxnCore, key: bytes) -> Plan[None]:
+    """Count a read without a timestamp that needs the key from another region. Its get could not ask for a lease."""
+    return _renew_if_due(core, key, _count_use(core, key), RENEWING_USES_PER_S_MIN)
+
+
 def rely_on_leases(core: TxnCore, txn: TxnState) -> Plan[None]:
     """Tell the attempt which conditions leases cover, and ask for the leases that later commits will need."""
     attempt, buffer, now_ms = txn.attempt, txn.buffer, core.now_ms()
