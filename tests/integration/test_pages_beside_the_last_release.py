@@ -44,4 +44,4 @@ def test_the_client_notices_that_and_takes_timestamps(tmp_path):
             cluster.wait_for(lambda: leads(*stores))  # noqa: B023
             with flaredb.open(cluster.pd_address, timeout=HANG_S) as db:
                 (posts := posts_of(db)).put_many(model.values())
-                cluster.wait_for(lambda: is_noticed(db, posts))  # noqa: B023
+                cluster.wait_for(lambda: is_noticed(db, posts))
