@@ -94,6 +94,15 @@ class Deployments(RuleBasedStateMachine):
         rows = [json.loads(row) for _, row in self.db.scan(prefix=pack(("table", "accounts", "row")))]
         return [row[0] if isinstance(row, list) else 1 for row in rows]
 
+    def _earliest_version(self, number):
+        """Of a row and of the originals that builds have kept."""
+        row = self.db[pack(("table", "accounts", "row", number))]
+        while row.endswith(b" ") and (
+            original := self.db.get(pack(("table", "accounts", "original", 1, number, json.loads(row)[0])))
+        ):
+            row = original
+        return json.loads(row)[0] if row.startswith(b"[") else 1
+
     def _is_taken(self, number, email):
         return any(email == other for key, (other, _) in self.model.items() if key != number)
 
@@ -126,7 +135,7 @@ class Deployments(RuleBasedStateMachine):
     @rule(version=st.sampled_from([1, 2]))
     def roll_back(self, version):
         stored = self._version()
-        if max(self._row_versions(), default=1) <= version <= stored:
+        if version <= stored and all(self._earliest_version(number) <= version for number in self.model):
             assert self.programs[version].roll_back(version) == (version < stored)
             assert self._version() == version
             self.programs[version].build_indexes()
