@@ -179,7 +179,7 @@ class Rig:
         """Cut the key's leader off from the other stores, until one of them leads."""
 
         async def leader():
-            await self.other.ttl(key)
+            await self.other.count(key, key + b"\0")
             return self.cluster.find(core.cache.find(key, core.now_ms()).store_id)
 
         core = self.other.link.core

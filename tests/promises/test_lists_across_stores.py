@@ -155,7 +155,7 @@ def test_a_row_of_another_region_is_read_as_by_a_get(change, is_beside):
                 await writing
                 assert rig.locks()
                 model[at] = Post(at, 1, "new")
-            await db.ttl(ENTRIES)  # so that its store knows a recent timestamp
+            await db.count(ENTRIES, ENTRIES + b"\0")  # so that its store knows a recent timestamp
             assert (await page(db, posts))[0] == expected(model, 1)
 
     wide(test)
@@ -198,7 +198,7 @@ def test_without_leases_each_region_is_asked_with_a_timestamp_that_the_client_kn
     async def test(rig):
         db, posts, model = await warm(rig)
         known_ts = db.link.core.features.issued_ts
-        await rig.other.ttl(ENTRIES)
+        await rig.other.count(ENTRIES, ENTRIES + b"\0")
         records, stores = await page(db, posts)
         assert (records, stores.total()) == (expected(model, 1), 14)
         assert {each.version for each in db.link.sent} == {MAX_TS, known_ts}
