@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import Any
 
 from flaredb.client.core.steps import AskStore
@@ -13,7 +14,9 @@ from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
 from flaredb.client.runtime.rescue import RoutedCall
 from flaredb.client.txn.loop_limit import LoopLimit
+from flaredb.client.txn.thinning import Thinning
 from flaredb.model.outcomes import OVERLOADED, Cause, NotSent, Refusal
+from flaredb.model.overload import RESPONSE_MS
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, Prewrite
 from flaredb.txn.times import physical_ms
@@ -26,6 +29,7 @@ ALIKE_MS = 50
 """Requests whose deadlines differ by no more than this can wait together."""
 
 _READS = frozenset(("KvGet", "KvBatchGet", "KvScan"))
+_REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OVERLOADED)
 _OUTDATED = Refusal(Cause.SERVER_IS_BUSY, message="it is overloaded")
 """Unlike a queue's refusal, this lets the plan retry, with a new timestamp."""
 
@@ -109,15 +113,21 @@ class _Sent(FirstRequest):
 class _Leader(_Sent):
     """One that probably has to wait. The call's other requests follow it, so it holds no locks while it waits."""
 
-    __slots__ = ("_asked_ms", "_owner", "followers")
+    __slots__ = ("_asked_ms", "_owner", "_thinning", "followers")
 
     def __init__(self, owner: FirstRequests, ticket: Ticket, run: PlanRun) -> None:
         self._owner, self._asked_ms = owner, owner.core.now_ms()
         super().__init__(ticket, run, self._asked_ms)
         self.followers: list[PlanRun] = []
+        self._thinning: Thinning[_Leader] | None = None
+        """The one that has let it pass."""
 
     def send(self) -> None:
         self.is_single &= not self.followers
+        self._owner.offer(self)
+
+    def go(self, thinning: Thinning[_Leader] | None = None) -> None:
+        self._thinning = thinning
         self._owner.links.send(self.step.route.store_id, self)
 
     def has_left(self) -> bool:
@@ -126,6 +136,9 @@ class _Leader(_Sent):
     def answered(self, outcome: Any) -> None:
         if self.run.has_left():
             self.release(None, keeps_departed=True)
+        if self._thinning is not None:
+            is_in_vain = _is_refusal(outcome) or self.has_left() or self._owner.core.now_ms() >= self.due_ms
+            self._thinning.note_answered(not is_in_vain)
         outcome = self.heard(outcome)
         self.ticket.admitted_ms = self.ticket.is_admitted * self._owner.core.now_ms()
         self.release(outcome if _is_refusal(outcome) else None)
@@ -156,6 +169,8 @@ class FirstRequests:
     def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
         self.driver, self.core, self.links = driver, core, links
         self.limit = LoopLimit(driver, links)
+        self._thinnings: dict[tuple[int, bool, int], Thinning[_Leader]] = {}
+        """By store. Single calls have their own, and so do calls with much more or less time."""
         self.leaders: dict[Ticket, _Leader] = {}
         self._gathered: dict[Ticket, list[PlanRun]] = {}
         """The requests that each call has made in this iteration of the loop, if they may have to wait."""
@@ -178,6 +193,17 @@ class FirstRequests:
     def _send_alone(self, ticket: Ticket, run: PlanRun) -> None:
         self.limit.admitted += 1
         self.links.send(run.step.route.store_id, _Sent(ticket, run, self.core.now_ms()), run.step.is_limited)
+
+    def offer(self, leader: _Leader) -> None:
+        """Send a request that the client's loop has room for, unless its store would only refuse it."""
+        if (store_id := leader.step.route.store_id) not in self.links.holding:
+            leader.go()
+            return
+        now_ms = self.core.now_ms()
+        key = store_id, leader.is_single, (leader.due_ms - now_ms).bit_length()
+        if key not in self._thinnings:
+            self._thinnings[key] = Thinning(_Leader.go)
+        self._thinnings[key].offer(leader, now_ms)
 
     def _follow(self, leader: _Leader, run: PlanRun) -> None:
         if abs(run.due_ms - leader.due_ms) <= ALIKE_MS:
@@ -206,10 +232,30 @@ class FirstRequests:
         for leader in [each for each in self.leaders.values() if each.run.has_left()]:
             leader.release(None, keeps_departed=True)
         self.limit.tick(lag_ms)
+        now_ms = self.core.now_ms()
+        self._refuse_spared(now_ms + lag_ms + RESPONSE_MS)
+        for key, thinning in list(self._thinnings.items()):
+            if not (is_holding := key[0] in self.links.holding):
+                del self._thinnings[key]
+            thinning.tick(now_ms, is_holding)
+
+    def close(self) -> None:
+        """Refuse all that wait in the client."""
+        self.limit.close()
+        self._refuse_spared(math.inf)
+        self._thinnings.clear()
+
+    def _refuse_spared(self, due_ms: float) -> None:
+        for thinning in list(self._thinnings.values()):
+            for leader in [each for each in thinning.spared if each.due_ms <= due_ms or each.has_left()]:
+                del thinning.spared[leader]
+                self.links.count_refusal()
+                leader.answered(_REFUSED)
 
     def waiting_prewrites(self) -> set[int]:
         """The start_ts of the commits whose first request probably waits. They have no locks to keep alive."""
         held = (call for link in self.links.all() if link.store_id in self.links.holding for call in link.sent())
-        firsts = (call for call in (*held, *self.limit.waiting()) if isinstance(call, FirstRequest))
+        spared = (call for thinning in self._thinnings.values() for call in thinning.spared)
+        firsts = (call for call in (*held, *spared, *self.limit.waiting()) if isinstance(call, FirstRequest))
         commands: list[object] = [call.step.command for call in firsts if not call.ticket.is_admitted]
         return {command.start_ts for command in commands if type(command) is Prewrite}
