@@ -4,8 +4,7 @@ import random
 
 import pytest
 
-from flaredb.client.txn.thinning import Thinning
-from flaredb.model.overload import MEMORY_MS
+from flaredb.client.txn.thinning import AGAIN_MS, FORGOTTEN_MS, Thinning
 
 
 def flooded(rng, places_per_call, calls=3_000):
@@ -16,7 +15,7 @@ def flooded(rng, places_per_call, calls=3_000):
         thinning.offer(call, 0)
         places = min(places + places_per_call * rng.uniform(0.5, 1.5), 8)
         while len(sent) - answered > 2:
-            thinning.note_answered(has_place := places >= 1)
+            thinning.note_answered(has_place := places >= 1, 0)
             places, admitted, answered = places - has_place, admitted + has_place, answered + 1
     return thinning, sent, admitted
 
@@ -36,26 +35,26 @@ def test_a_flooded_store_gets_two_calls_for_each_place(seed):
     assert len(sent) <= 2.3 * admitted
 
 
-def test_each_call_is_sent_once_when_the_queue_is_gone():
+def test_each_call_is_sent_once_when_the_flood_is_over():
     thinning, sent, _ = flooded(random.Random(1), 0.1)
-    thinning.tick(1, is_holding=False)
+    thinning.tick(FORGOTTEN_MS)
     assert (sorted(sent), thinning.spared) == (list(range(3_000)), {})
 
 
 def test_the_newest_call_is_sent_if_no_other_could_bring_news():
     thinning, sent, _ = flooded(random.Random(1), 0.1)
     before, newest = len(sent), max(thinning.spared)
-    thinning.tick(1, is_holding=True)
+    thinning.tick(1)
     assert sent[before:] == []
-    thinning.note_answered(False)
-    thinning.note_answered(False)
-    thinning.tick(2, is_holding=True)
+    thinning.note_answered(False, 1)
+    thinning.note_answered(False, 1)
+    thinning.tick(2)
     assert sent[before:] == [newest]
 
 
 def test_patient_calls_are_offered_again():
     thinning, sent, _ = flooded(random.Random(1), 0.1)
     before = len(sent)
-    thinning.tick(MEMORY_MS, is_holding=True)
+    thinning.tick(AGAIN_MS)
     assert len(sent) > before
-    assert set(thinning.spared.values()) == {2 * MEMORY_MS}
+    assert set(thinning.spared.values()) == {2 * AGAIN_MS}

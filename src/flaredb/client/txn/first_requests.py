@@ -137,8 +137,8 @@ class _Leader(_Sent):
         if self.run.has_left():
             self.release(None, keeps_departed=True)
         if self._thinning is not None:
-            is_in_vain = _is_refusal(outcome) or self.has_left() or self._owner.core.now_ms() >= self.due_ms
-            self._thinning.note_answered(not is_in_vain)
+            now_ms = self._owner.core.now_ms()
+            self._thinning.note_answered(not (_is_refusal(outcome) or self.has_left() or now_ms >= self.due_ms), now_ms)
         outcome = self.heard(outcome)
         self.ticket.admitted_ms = self.ticket.is_admitted * self._owner.core.now_ms()
         self.release(outcome if _is_refusal(outcome) else None)
@@ -235,9 +235,8 @@ class FirstRequests:
         now_ms = self.core.now_ms()
         self._refuse_spared(now_ms + lag_ms + RESPONSE_MS)
         for key, thinning in list(self._thinnings.items()):
-            if not (is_holding := key[0] in self.links.holding):
+            if not thinning.tick(now_ms):
                 del self._thinnings[key]
-            thinning.tick(now_ms, is_holding)
 
     def close(self) -> None:
         """Refuse all that wait in the client."""

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from flaredb.model.overload import MEMORY_MS
-
 OFFERS_PER_ADMISSION = 2
 """A store gets so many calls for each that it admits, so it still has a choice, and never runs out of work."""
 
 MEMORY_CALLS = 32
 """The share that is admitted is a moving average over about so many calls."""
+
+AGAIN_MS, FORGOTTEN_MS = 1_000, 2_000
+"""A call is offered again after the first time. A flood is over if the store has refused nothing for the second."""
 
 
 class Thinning[T]:
@@ -22,33 +23,36 @@ class Thinning[T]:
     def __init__(self, send: Callable[[T, Thinning[T]], None]) -> None:
         self._send = send
         self._admitted_share, self._credit = 1.0, 0.0
-        self._under_way = 0
+        self._under_way = self._refused_ms = 0
         self.spared: dict[T, int] = {}
         """With the moment at which each is offered again. The newest is last."""
 
     def offer(self, request: T, now_ms: int) -> None:
         """Send a request, or keep it. One is always under way, so that the client learns when the flood ends."""
+        if now_ms >= self._refused_ms + FORGOTTEN_MS:
+            self._admitted_share = 1
         self._credit += min(OFFERS_PER_ADMISSION * self._admitted_share, 1)
         if self._credit >= 1 or not self._under_way:
             self._credit, self._under_way = max(self._credit - 1, 0), self._under_way + 1
             self._send(request, self)
         else:
-            self.spared[request] = now_ms + MEMORY_MS
+            self.spared[request] = now_ms + AGAIN_MS
             self._note(is_admitted=False)
 
-    def note_answered(self, is_admitted: bool) -> None:
+    def note_answered(self, is_admitted: bool, now_ms: int) -> None:
         """Note the outcome of a request that was sent."""
         self._under_way -= 1
         self._note(is_admitted)
+        if not is_admitted:
+            self._refused_ms = now_ms
 
     def _note(self, is_admitted: bool) -> None:
         self._admitted_share += (is_admitted - self._admitted_share) / MEMORY_CALLS
 
-    def tick(self, now_ms: int, is_holding: bool) -> None:
-        """Offer again those that have waited for long enough. Send all if the store holds nothing back any more."""
-        if not is_holding:
-            self._admitted_share = 1
+    def tick(self, now_ms: int) -> bool:
+        """Offer again those that have waited for long enough. False if it has nothing left to remember."""
         for request, again_ms in reversed(self.spared.copy().items()):
-            if again_ms <= now_ms or not (is_holding and self._under_way):
+            if again_ms <= now_ms or not self._under_way:
                 del self.spared[request]
                 self.offer(request, now_ms)
+        return bool(self._under_way) or now_ms < self._refused_ms + FORGOTTEN_MS
