@@ -37,16 +37,16 @@ class Thinning[T]:
             self._send(request, self)
         else:
             self.spared[request] = now_ms + AGAIN_MS
-            self._note(is_admitted=False)
+            self._count(False)
 
     def note_answered(self, is_admitted: bool, now_ms: int) -> None:
         """Note the outcome of a request that was sent."""
         self._under_way -= 1
-        self._note(is_admitted)
+        self._count(is_admitted)
         if not is_admitted:
             self._refused_ms = now_ms
 
-    def _note(self, is_admitted: bool) -> None:
+    def _count(self, is_admitted: bool) -> None:
         self._admitted_share += (is_admitted - self._admitted_share) / MEMORY_CALLS
 
     def tick(self, now_ms: int) -> bool:
