@@ -74,7 +74,8 @@ def load(pd_address: str, row_count: int, regions_wanted: int) -> int:
         if not wait_until(lambda: len(probe.regions()) >= regions_wanted, DEADLINE_S):
             return failed(f"there are {len(probe.regions())} regions, not {regions_wanted}")
         await_settled(probe)
-    # A client of its own: one that knows the regions as they were gets an error for its first scan (docs/adr/0005).
+    # A client of its own: one that knows the regions as they were gets an error for its first scan.
+    # See docs/design/clients.md#scan-errors.
     with Probe(pd_address) as probe, connected(pd_address) as client:
         found = read_all(client)
         if found != rows:

@@ -1,8 +1,8 @@
-"""``dataclass`` for internal classes: each method is compiled when it is first used, not at the import (ADR 58).
+"""``dataclass`` for internal classes: each method is compiled when it is first used, not at the import.
 
 The standard decorator compiles up to six methods for a class, and a process uses few of them. It still finds the fields
 and makes the slots here, so ``fields``, ``replace`` and ``match`` work as usual. Classes of the public API use the
-standard decorator, and a frozen one of those cannot inherit from one of these.
+standard decorator, and a frozen one of those cannot inherit from one of these. See docs/design/deploy.md#directories.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ SUCCESSES_MIN = 150
 """Shorter than an election, about as long, and much longer (elections: 0.5 to 0.8 s)."""
 WORKLOADS = (Bank, Tickets, Expiry, Feed, Locking, Jobs, Counting)
 CLOCK_ERROR_S = 1.1
-"""A wall clock within a second of the others is believed (ADR 49)."""
+"""A wall clock within a second of the others is believed (docs/design/pd.md#clocks)."""
 
 
 class Arena:

@@ -172,7 +172,7 @@ class TestMemoryAio(DatabaseBehaviour):
 
 @pytest.mark.process
 class TestDirect(DatabaseBehaviour):
-    """The same with calls that their own thread sends (ADR 116)."""
+    """The same with calls that their own thread sends (docs/design/clients.md#direct-calls)."""
 
     @pytest.fixture
     def db(self, shared_cluster, direct):  # noqa: F811

@@ -106,5 +106,5 @@ async def test_the_search_finds_a_section(browser: Browser) -> None:
 
 def test_every_page_of_the_guide_is_in_the_menu() -> None:
     menu = (ROOT / "mkdocs.yml").read_text(encoding="utf-8")
-    pages = [path.relative_to(ROOT) for path in (ROOT / "docs").rglob("*.md") if path.parent.name != "adr"]
+    pages = [path.relative_to(ROOT) for path in (ROOT / "docs").rglob("*.md")]
     assert not [page for page in pages if str(page) not in menu]

@@ -1,4 +1,4 @@
-"""The table of ADR 8: what a power cut leaves opens, and damage before the last sync never does."""
+"""What a power cut leaves opens, and damage before the last sync never does (docs/design/disks.md#errors)."""
 
 import errno
 import os

@@ -1,4 +1,7 @@
-"""The official client in clusters whose regions begin at raw keys, with keys that do not show its kind (ADR 34)."""
+"""The official client in clusters whose regions begin at raw keys, with keys that do not show its kind.
+
+See docs/design/clients.md#region-bounds.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Readers and writers share leases on a table's definition, and miss no change of it (ADR 93)."""
+"""Readers and writers share leases on a table's definition, and miss no change of it (docs/design/tables.md)."""
 
 import asyncio
 from itertools import count

@@ -1,4 +1,7 @@
-"""Pages and feeds on stores: their requests, and that they equal a model's whatever happens to the rows (ADR 111)."""
+"""Pages and feeds on stores: their requests, and that they equal a model's whatever happens to the rows.
+
+See docs/design/tables.md#lookups.
+"""
 
 import asyncio
 from dataclasses import dataclass, replace

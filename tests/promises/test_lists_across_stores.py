@@ -1,4 +1,7 @@
-"""A page whose entries and rows lie on several stores takes no timestamp, and shows one moment (ADR 111)."""
+"""A page whose entries and rows lie on several stores takes no timestamp, and shows one moment.
+
+See docs/design/tables.md#pages.
+"""
 
 import asyncio
 from collections import Counter

@@ -1,4 +1,7 @@
-"""A transaction fetches nothing twice, and the stores check its reads. Neither changes any result (ADR 53)."""
+"""A transaction fetches nothing twice, and the stores check its reads. Neither changes any result.
+
+See docs/design/txn.md#validation.
+"""
 
 import asyncio
 import gc

@@ -192,7 +192,7 @@ class Twins:
         self.steady.call("tick")
         raft = self.general.node.raft
         if is_slow and raft.election_timeout >= 5 * raft.heartbeat_timeout:
-            raft.heartbeat_elapsed -= raft.heartbeat_timeout  # the one intended difference (ADR 61)
+            raft.heartbeat_elapsed -= raft.heartbeat_timeout  # the one intended difference (docs/design/cores.md)
 
     def take(self, m):
         node, is_done = self.steady.node, False

@@ -1,4 +1,4 @@
-"""The store's state lies below its operations (docs/adr/0052).
+"""The store's state lies below its operations (docs/design/cores.md#owners).
 
 A module of store/ is an operation unless it is listed here, so the state cannot use a new one unnoticed.
 """

@@ -1,4 +1,4 @@
-"""What one change costs does not grow with the number of range tombstones in its region (ADR 68)."""
+"""What one change costs does not grow with the number of range tombstones in its region (docs/design/txn.md#ranges)."""
 
 import sys
 from collections import Counter

@@ -1,4 +1,7 @@
-"""Range deletes on the rows of one region (ADR 68). They must look like deletes of each key, but not cost as much."""
+"""Range deletes on the rows of one region. They must look like deletes of each key, but not cost as much.
+
+See docs/design/txn.md#ranges.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Locks that protect a range, on the rows of one region (ADR 68)."""
+"""Locks that protect a range, on the rows of one region (docs/design/txn.md#ranges)."""
 
 from __future__ import annotations
 

@@ -1,10 +1,11 @@
 """Takes the rows of transactions in a backup back to an earlier moment.
 
-A backup has all versions that readers could still ask for when it was made (ADR 35). So it also holds every earlier
+A backup has all versions that readers could still ask for when it was made. So it also holds every earlier
 state back to the GC safe point of that time. Newer versions are left out, and the newest one that remains of a key
 takes its place in ``txn-latest`` (txn/rows.py).
 
 Locks of transactions that had begun are kept; a restore replaces them by their outcome beforehand (selection.py).
+See docs/design/mvcc.md#gc.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Restores the database's keys by ordinary transactions, which a continuous backup follows like any others (ADR 91)."""
+"""Restores the database's keys by ordinary transactions, which a continuous backup follows like any others.
+
+See docs/design/backups.md#restores.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells apart the histories in a location: those of several clusters, and the branches of one (ADR 90).
+"""Tells apart the histories in a location: those of several clusters, and the branches of one (docs/design/backups.md).
 
 PD notes every backup and segment before it is written. So a cluster that finds one in its own branch that PD does not
 know has gone back in time, or has a twin. It leaves that branch as it is, and begins another: the history has forked.

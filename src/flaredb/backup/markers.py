@@ -1,4 +1,4 @@
-"""Markers in ``running/`` by which backups and pruning share a place without a lock (ADR 30).
+"""Markers in ``running/`` by which backups and pruning share a place without a lock (docs/design/backups.md#pruning).
 
 Each side writes its marker first and then lists the others, so at least one of two sees the other. Pruning that sees a
 backup deletes no chunk. A backup that sees pruning uses none of the chunks which that marker names.

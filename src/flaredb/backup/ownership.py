@@ -1,4 +1,4 @@
-"""A backup location knows whose history it holds (ADR 90).
+"""A backup location knows whose history it holds (docs/design/backups.md#branches).
 
 owners/CLUSTER      JSON: the timeline of that cluster which may write here
 

@@ -1,4 +1,7 @@
-"""Which rights belong to the rows of a restore, and what becomes of them in another cluster (ADR 91)."""
+"""Which rights belong to the rows of a restore, and what becomes of them in another cluster.
+
+See docs/design/backups.md#restores.
+"""
 
 from __future__ import annotations
 

@@ -36,9 +36,12 @@ OWNERS = "owners/"
 """See ownership.py."""
 
 RESERVE_SHARES = {"chunks": 1.25, "log": 0.75}
-"""How much of a store's reserve the files of a folder leave free, because a store may share the disk (ADR 65).
+"""How much of a store's reserve the files of a folder leave free, because a store may share the disk.
 
-A backup stops before that store refuses writes, and the log after it. Pruning can always write its markers."""
+A backup stops before that store refuses writes, and the log after it. Pruning can always write its markers.
+
+See docs/design/disks.md#full-disks.
+"""
 
 
 class StorageError(FlareDBError):

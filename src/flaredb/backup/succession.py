@@ -1,4 +1,4 @@
-"""Tells the histories that another one continues from those between which a user must choose (ADR 90).
+"""Tells the histories that another one continues from those between which a user must choose (docs/design/backups.md).
 
 acknowledged/CLUSTER-BRANCH-TIMESTAMP     an empty file: at that time an operator has given up the earlier branches
 """

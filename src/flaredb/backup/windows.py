@@ -1,4 +1,7 @@
-"""The moments that a place can restore: those which a base and an unbroken series of segments lead to (ADR 75)."""
+"""The moments that a place can restore: those which a base and an unbroken series of segments lead to.
+
+See docs/design/backups.md#continuous.
+"""
 
 from __future__ import annotations
 

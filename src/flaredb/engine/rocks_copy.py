@@ -1,4 +1,4 @@
-"""A working copy of a damaged RocksDB directory that the library opens (ADR 104).
+"""A working copy of a damaged RocksDB directory that the library opens (docs/design/disks.md#salvage).
 
 It has symbolic links to the table files, which RocksDB never changes, and the sound records of the logs. So nothing
 writes to the original, which may be read-only.

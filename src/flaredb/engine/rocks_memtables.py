@@ -1,4 +1,4 @@
-"""Decides when memtables are flushed, so that they grow with the data (docs/adr/0060).
+"""Decides when memtables are flushed, so that they grow with the data (docs/design/load.md#memory).
 
 Compactions merge flushed files into all that was there before. The larger these files are beside the rest, the less
 often a row is written again. But large memtables take memory, and time after a crash, and gain nothing while there is

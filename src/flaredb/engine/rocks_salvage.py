@@ -1,4 +1,4 @@
-"""Reads all that is readable in a RocksDB directory, and notes the gaps (ADR 104).
+"""Reads all that is readable in a RocksDB directory, and notes the gaps (docs/design/disks.md#salvage).
 
 An iterator fails at a bad block of any file. The keys of that block are then read from a database that lacks the file,
 so rows in a gap may be missing, outdated, or deleted ones. All other rows are exact.

@@ -1,4 +1,4 @@
-"""Keeps RocksDB from meeting a full disk, after which it could not go on (docs/adr/0065).
+"""Keeps RocksDB from meeting a full disk, after which it could not go on (docs/design/disks.md#full-disks).
 
 The disk must always have room for a flush of the memtables, and the ballast for another one at the next start. The
 ballast has a further part to work with: it is given up piece by piece, right before it is needed, so that a program

@@ -1,4 +1,7 @@
-"""The span of one call or transaction, and the stand-in for its plans that counts their requests (ADR 44)."""
+"""The span of one call or transaction, and the stand-in for its plans that counts their requests.
+
+See docs/design/deploy.md#traces.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Keeps the backups of a directory whole, although its servers run briefly and pause for long (ADR 90)."""
+"""Keeps the backups of a directory whole, although its servers run briefly and pause for long.
+
+See docs/design/backups.md#branches.
+"""
 
 from __future__ import annotations
 

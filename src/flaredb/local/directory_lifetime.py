@@ -1,4 +1,4 @@
-"""When the servers of a directory end (ADR 58). They repair nothing: users that remain start new ones.
+"""When the servers of a directory end (docs/design/deploy.md). They repair nothing: users that remain start new ones.
 
 | what happens                                          | they end                                  |
 |-------------------------------------------------------|-------------------------------------------|

@@ -1,7 +1,7 @@
-"""The program that serves a database directory: PD and one store in one process, until the last user has gone (ADR 58).
+"""The program that serves a database directory: PD and one store in one process, until the last user has gone.
 
 client/directory/launch.py starts it. All its paths are relative to the directory, so it never writes into
-another one that takes the name.
+another one that takes the name. See docs/design/deploy.md#directories.
 """
 
 from __future__ import annotations

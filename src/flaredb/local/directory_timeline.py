@@ -1,4 +1,4 @@
-"""Tells a database directory from its copies (ADR 90)."""
+"""Tells a database directory from its copies (docs/design/backups.md#branches)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The upkeep that servers do by timers, for those of a directory, which may never run for that long (ADR 58).
+"""The upkeep that servers do by timers, for those of a directory, which may never run for that long.
 
 It runs soon after the start, because the servers may be killed, and again before they stop.
+See docs/design/deploy.md#directories.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Turns a database directory into the first node of a cluster of three (ADR 58).
+"""Turns a database directory into the first node of a cluster of three (docs/design/deploy.md#directories).
 
 Its PD and store keep their data, and get fixed addresses. Two more nodes join with empty directories, and PD copies
 every region to them. A node is a directory with the ordinary configuration files of a PD member and of stores. One that

@@ -1,6 +1,7 @@
-"""New certificates for the servers of a directory, made by another process while the servers load (ADR 58).
+"""New certificates for the servers of a directory, made by another process while the servers load.
 
 With the same certificates, a client could take a copy of its database that has got its former port for its own.
+See docs/design/deploy.md#directories.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rates to which an operator has limited clients (ADR 74)."""
+"""The rates to which an operator has limited clients (docs/design/load.md#fair-queue)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cluster time: the time that most clocks agree on. Expiry, timestamps and garbage collection use it (ADR 49).
+"""Cluster time: the time that most clocks agree on. Expiry, timestamps and garbage collection use it.
 
 Processes send each other readings of their wall clocks. Each keeps the cluster time as an offset from its monotonic
 clock, so it goes on without any message, and only a majority can change it. While the local wall clock is within
@@ -19,7 +19,7 @@ The rule is a form of Marzullo's algorithm, by which NTP selects its sources:
 
 A store takes the result of PD's leader instead of voting, since that process hears all clocks.
 
-All offsets here are a Unix time minus this process's monotonic time, in milliseconds.
+All offsets here are a Unix time minus this process's monotonic time, in milliseconds. See docs/design/pd.md#clocks.
 """
 
 from __future__ import annotations

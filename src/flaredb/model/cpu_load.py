@@ -1,4 +1,7 @@
-"""What a store tells PD about its CPU time, and about the regions that take it (ADR 43). Loads are in cores."""
+"""What a store tells PD about its CPU time, and about the regions that take it. Loads are in cores.
+
+See docs/design/regions.md#load.
+"""
 
 from __future__ import annotations
 

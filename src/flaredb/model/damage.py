@@ -1,4 +1,4 @@
-"""What a damaged store tells PD, and what PD keeps of it (ADR 103)."""
+"""What a damaged store tells PD, and what PD keeps of it (docs/design/disks.md#damage)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rights by prefix: what operators have granted, and what that lets one client do (ADR 73)."""
+"""Rights by prefix: what operators have granted, and what that lets one client do (docs/design/deploy.md#rights)."""
 
 from __future__ import annotations
 

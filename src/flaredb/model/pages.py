@@ -1,4 +1,4 @@
-"""Responses that are limited in bytes (ADR 96).
+"""Responses that are limited in bytes (docs/design/clients.md#scans).
 
 A read with ``page_bytes`` may end once the keys and values that it returns have that size. Such a page is *full*, like
 one with as many rows as its limit, and its client asks for what follows the last row. No mark in the response says so,

@@ -1,4 +1,7 @@
-"""The versions of Python that can run FlareDB's servers. Clients of a cluster also run on later ones (ADR 113)."""
+"""The versions of Python that can run FlareDB's servers. Clients of a cluster also run on later ones.
+
+See docs/design/disks.md#the-binding.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The releases that run together with this one, and the words with which an older one is refused (ADR 41)."""
+"""The releases that run together with this one, and the words with which an older one is refused.
+
+See docs/design/deploy.md#releases.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What PD records of a restore, from before its first change until its end (ADR 91), and afterwards."""
+"""What PD records of a restore, from before its first change until its end (docs/design/backups.md), and afterwards."""
 
 from __future__ import annotations
 
@@ -56,7 +56,10 @@ class HalfRestored(NamedTuple):
 
 
 class Ancestor(NamedTuple):
-    """The part of a history of backups that a cluster continues, because it was restored from there (ADR 90)."""
+    """The part of a history of backups that a cluster continues, because it was restored from there.
+
+    See docs/design/backups.md#branches.
+    """
 
     cluster_id: int
     branch: int

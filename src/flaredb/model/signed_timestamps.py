@@ -1,4 +1,4 @@
-"""Timestamps with a MAC, by which a client proves to a store that PD has issued them (ADR 79)."""
+"""Timestamps with a MAC, by which a client proves to a store that PD has issued them (docs/design/pd.md#signatures)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The space on a server's disk, and the reserve that writes of users must leave free (docs/adr/0065).
+"""The space on a server's disk, and the reserve that writes of users must leave free (docs/design/disks.md#full-disks).
 
 The rule: as a disk fills, what needs space stops before what frees it. It passes the thresholds in this order, whose
 sizes engine/rocks_space.py computes:

@@ -1,4 +1,4 @@
-"""The keys of tables as people see them. Their format is in docs/adr/0070-tables.md."""
+"""The keys of tables as people see them. Their format is in docs/design/tables.md#format."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How callers share requests for timestamps, in a client and in a store that is their proxy (ADR 79)."""
+"""How callers share requests for timestamps, in a client and in a store that is their proxy (docs/design/pd.md)."""
 
 from __future__ import annotations
 

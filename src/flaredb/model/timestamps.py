@@ -19,7 +19,7 @@ def first_timestamp(unix_us: int) -> int:
 
 
 class Offset(NamedTuple):
-    """How far timestamps are ahead of the cluster time, because they cannot follow it back (ADR 49).
+    """How far timestamps are ahead of the cluster time, because they cannot follow it back (docs/design/pd.md).
 
     It was ``ms`` at the Unix time ``since_ms``. A small one shrinks by half of the time that passes, and a large one by
     a thousandth. Every ttl lasts that much longer.

@@ -1,4 +1,7 @@
-"""Times for which a range of keys lacks its transactional versions, because a restore has replaced them (ADR 91)."""
+"""Times for which a range of keys lacks its transactional versions, because a restore has replaced them.
+
+See docs/design/backups.md#restores.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The transaction that takes a lock or a semaphore's slot in a database: one read and one commit (ADR 59)."""
+"""The transaction that takes a lock or a semaphore's slot in a database: one read and one commit.
+
+See docs/design/tables.md#recipes.
+"""
 
 from __future__ import annotations
 

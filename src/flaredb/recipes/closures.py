@@ -1,4 +1,7 @@
-"""Tells closures apart by what they have captured (ADR 59). What ``forget`` reaches does not depend on this."""
+"""Tells closures apart by what they have captured. What ``forget`` reaches does not depend on this.
+
+See docs/design/tables.md#recipes.
+"""
 
 from __future__ import annotations
 

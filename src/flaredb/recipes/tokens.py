@@ -1,4 +1,7 @@
-"""Fencing tokens follow the clock, so they go on growing if their counter is set back or deleted (ADR 91)."""
+"""Fencing tokens follow the clock, so they go on growing if their counter is set back or deleted.
+
+See docs/design/tables.md#recipes.
+"""
 
 from __future__ import annotations
 

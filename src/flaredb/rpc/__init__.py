@@ -1,1 +1,1 @@
-"""Clients of gRPC services of other processes, and the gRPC transport that they share (ADR 54)."""
+"""Clients of gRPC services of other processes, and the gRPC transport that they share (docs/design/clients.md)."""

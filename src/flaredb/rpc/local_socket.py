@@ -1,4 +1,4 @@
-"""The Unix socket by which a directory's servers are reached without TCP and TLS (ADR 58).
+"""The Unix socket by which a directory's servers are reached without TCP and TLS (docs/design/deploy.md#directories).
 
 Its name, and the password that a client sends first, are derived from the client's private key and the server's port.
 So it admits those whom TLS admits with that key, and a copy of the directory, whose keys are new, has other names.

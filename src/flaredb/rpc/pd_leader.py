@@ -1,4 +1,4 @@
-"""Keeps track of PD's leader and members as they change (ADR 51)."""
+"""Keeps track of PD's leader and members as they change (docs/design/clients.md#failures)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One search for PD's leader. A member that does not answer delays it only for a moment (ADR 51)."""
+"""One search for PD's leader. A member that does not answer delays it only for a moment (docs/design/clients.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells a slow store from a silent one, and a silent store from a dead connection (ADR 51).
+"""Tells a slow store from a silent one, and a silent store from a dead connection (docs/design/clients.md#failures).
 
 It uses health checks, because servers limit HTTP/2 pings. Any response counts, including an error status. A check can
 wait behind a transfer in either direction, so that transfer's progress counts too.

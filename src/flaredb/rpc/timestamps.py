@@ -66,7 +66,7 @@ class Timestamps:
         self._stream: Stream | None = None
         self._address = ""
         self.response = pdpb.TsoResponse()
-        """The newest. Its ``signed_ts`` saves stores a call to PD (ADR 79); TiKV's PD sends none."""
+        """The newest. Its ``signed_ts`` saves stores a call to PD (docs/design/pd.md); TiKV's PD sends none."""
 
     def ask(self, callback: Callable[[Any], None], timeout_ms: int, count: int = 1) -> None:
         """Call ``callback`` with the last of ``count`` new timestamps, or with NotSent after ``timeout_ms``."""

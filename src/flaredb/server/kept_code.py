@@ -2,7 +2,7 @@
 
 Those of FlareDB are read into memory at the start, which is much quicker than importing them. The libraries that they
 need cannot be kept like that. A server of a cluster imports them before it serves, and the servers of a directory once
-they have run for longer than a short program (ADR 58).
+they have run for longer than a short program (docs/design/deploy.md#directories).
 """
 
 from __future__ import annotations

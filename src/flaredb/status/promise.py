@@ -1,7 +1,8 @@
-"""The promise of a healthy verdict: clients are still served after any one server or machine stops (ADR 115). Pure.
+"""The promise of a healthy verdict: clients are still served after any one server or machine stops. Pure.
 
 A voter of a region or of PD is *sound* if it could stand in for one that stops: its server runs, is ready, answers at
 its addresses and hears its partners. The promise holds if the sound voters that remain after each stop are a majority.
+See docs/design/deploy.md#health.
 """
 
 from __future__ import annotations

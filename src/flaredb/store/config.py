@@ -48,8 +48,11 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     on in the next steps (long_write.py)."""
 
     apply_unsynced_max: int = 4096
-    """Committed entries that a leader applies before its own disk has synced them (docs/adr/0050). Beyond that, the
-    region's writes wait for that sync."""
+    """Committed entries that a leader applies before its own disk has synced them. Beyond that, the
+    region's writes wait for that sync.
+
+    See docs/design/leaders.md#slow-disks.
+    """
 
     hold_ms: int = 1000
     """How long a request may wait for a leader to be known or a region to be created."""

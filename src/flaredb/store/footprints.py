@@ -1,4 +1,4 @@
-"""The table of commands: which keys each one touches, how, and how much of them (ADR 92).
+"""The table of commands: which keys each one touches, how, and how much of them (docs/design/cores.md#requests).
 
 Rights do not use it. They must refuse a command that they do not know, and may narrow one before it is described.
 """

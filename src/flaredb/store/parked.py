@@ -1,6 +1,7 @@
-"""The requests that a store cannot serve yet. They have had no effect, and are admitted anew when they wake (ADR 92).
+"""The requests that a store cannot serve yet. They have had no effect, and are admitted anew when they wake.
 
 Requests that wait for a key are not here, because they keep their place in its queue (txn/region_txns.py).
+See docs/design/cores.md#requests.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Runs the slices of all background jobs within one budget (ADR 82).
+"""Runs the slices of all background jobs within one budget (docs/design/load.md#background).
 
 The core cannot time a slice, so its cost is estimated from rows and bytes. While clients are active, a slice is
 followed by a pause for all jobs. Only a job that is urgent, or that falls behind the writes, runs during a pause.

@@ -24,7 +24,7 @@ class RaftstoreConfig(Section, frozen=True, kw_only=True):
 
     raft_base_tick_interval_ms: Positive = 80
     """Length of a tick, the unit of the settings below. A larger value avoids needless elections on slow networks and
-    overloaded machines, but a failed leader is replaced later (docs/adr/0024). TiKV: 1s."""
+    overloaded machines, but a failed leader is replaced later (docs/design/leaders.md#failover). TiKV: 1s."""
 
     raft_heartbeat_ticks: Positive = 2
     """Ticks between a leader's heartbeats to its followers."""
@@ -265,7 +265,7 @@ class CoprocessorConfig(Section, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, region_split_size_bytes=size_bytes)
 
     def grown(self, regions: int) -> CoprocessorConfig:
-        """The sizes for a store with so many regions (docs/adr/0011)."""
+        """The sizes for a store with so many regions (docs/design/regions.md#sizes)."""
         first_bytes = self.region_split_size_bytes
         size_bytes = min(first_bytes << min(regions // REGIONS_PER_DOUBLING, 40), self.region_split_size_limit_bytes)
         if size_bytes <= first_bytes:

@@ -1,4 +1,4 @@
-"""The rows by which a store finds its transactional changes by their time, without reading a region (ADR 81).
+"""The rows by which a store finds its transactional changes by their time, without reading a region.
 
     meta   0f 01 period:5 enc(key) ts:u64be start_ts:u64be      01 if the change may leave garbage, else empty
 
@@ -6,6 +6,7 @@ A *period* is about a second of timestamps. Within it the rows are in key order,
 splits and merges do not concern it. ``start_ts`` is 0 for an expiry, and MAX_TS for a record that no watch sees.
 
 A row is a hint: none may be missing, but any may be outdated. What has happened is read from the versions.
+See docs/design/mvcc.md#index.
 """
 
 from __future__ import annotations

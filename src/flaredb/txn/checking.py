@@ -1,4 +1,4 @@
-"""Tells whether a transaction's reads still hold at a timestamp, without returning any row (ADR 53)."""
+"""Tells whether a transaction's reads still hold at a timestamp, without returning any row (docs/design/txn.md)."""
 
 from __future__ import annotations
 

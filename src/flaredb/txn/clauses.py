@@ -1,7 +1,8 @@
-"""What a conditional write has beside its mutations: conditions, and changes that the leader computes (ADR 87).
+"""What a conditional write has beside its mutations: conditions, and changes that the leader computes.
 
-A check of reads has conditions alone (ADR 53).
+A check of reads has conditions alone (docs/design/txn.md#validation).
 The structs are sent as MessagePack arrays. A store refuses more fields than it knows.
+See docs/design/txn.md#one-request.
 """
 
 from __future__ import annotations

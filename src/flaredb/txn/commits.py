@@ -1,4 +1,7 @@
-"""Reading the commits of a range in their order, for watches: the commands, their answer, and positions (ADR 57)."""
+"""Reading the commits of a range in their order, for watches: the commands, their answer, and positions.
+
+See docs/design/mvcc.md#watches.
+"""
 
 from __future__ import annotations
 

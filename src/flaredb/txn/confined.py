@@ -1,4 +1,4 @@
-"""Keeps a client that has rights on some keys from ending the transactions of others (ADR 73).
+"""Keeps a client that has rights on some keys from ending the transactions of others (docs/design/deploy.md#rights).
 
 A command names a transaction by its start_ts, which anybody can guess. So the locks that it would touch decide: a
 client may end only those whose transaction, as far as the lock shows, lies in the keys that it may write.

@@ -27,5 +27,8 @@ class Decision:
 
     @property
     def required_ts(self) -> int:
-        """The timestamp that PD must have reached. A commit may be one above that, but a read may not (ADR 79)."""
+        """The timestamp that PD must have reached. A commit may be one above that, but a read may not.
+
+        See docs/design/pd.md#signatures.
+        """
         return max(self.blocks_reads_from - 1, self.reads_at)

@@ -1,4 +1,4 @@
-"""Commands that would end a lock against status_rule.py, unless rows of other regions agree (ADR 47).
+"""Commands that would end a lock against status_rule.py, unless rows of other regions agree (docs/design/txn.md).
 
 TiKV's clients draw conclusions of their own. Some know no async commit; some take a stale pessimistic lock for proof
 that the whole transaction is rolled back; some roll back after a commit whose response was lost.

@@ -1,4 +1,4 @@
-"""Estimates the keys and bytes of a range from its region's byte sample, or else reads them (ADR 71).
+"""Estimates the keys and bytes of a range from its region's byte sample, or else reads them (docs/design/mvcc.md).
 
 Each key is represented by the row that holds its value. If that row is in the sample and still current, it stands for
 as many keys as the inverse of its chance to be there (Horvitz and Thompson). The same rows give the standard error, and

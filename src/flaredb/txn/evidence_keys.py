@@ -1,7 +1,8 @@
-"""What the deletion of a range leaves behind, so that it changes no transaction's status outside it (ADR 47).
+"""What the deletion of a range leaves behind, so that it changes no transaction's status outside it.
 
 An *evidence key* is one whose lock or record may be asked about a transaction. It loses its values, but still shows
 that it was locked, committed or rolled back, in rows that no read sees and that garbage collection removes.
+See docs/design/txn.md#outcomes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Which timestamps of a command PD must have issued before a store runs it, and the response if it has not (ADR 79).
+"""Which timestamps of a command PD must have issued before a store runs it, and the response if it has not.
 
 A commit timestamp may be one above an issued one, because PD's next timestamp still sees that commit. A field does not
 count if it only selects existing locks, or is an upper limit. Nor does MAX_TS where it has a meaning of its own.
+See docs/design/pd.md#signatures.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What a list asks for: the first entries of several ranges in one order, and the rows that they name (ADR 111).
+"""What a list asks for: the first entries of several ranges in one order, and the rows that they name.
 
-It is sent as a MessagePack array. A store refuses more fields than it knows.
+It is sent as a MessagePack array. A store refuses more fields than it knows. See docs/design/tables.md#lookups.
 """
 
 from __future__ import annotations

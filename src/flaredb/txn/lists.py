@@ -1,4 +1,4 @@
-"""Answers a list: merges the entries of its ranges, and follows them to their rows (ADR 111).
+"""Answers a list: merges the entries of its ranges, and follows them to their rows (docs/design/tables.md#lookups).
 
 Both are ordinary reads, which see locks, range deletes and expiry as all others do.
 """

@@ -60,7 +60,7 @@ class _Prewriting:
         self._own_locks: list[Lock] = []
         """Locks of the same prewrite, which has arrived before."""
         self._prolonged: list[Operation] = []
-        """Those of them whose value is to expire later than the earlier prewrite said (ADR 56)."""
+        """Those of them whose value is to expire later than the earlier prewrite said (docs/design/mvcc.md#expiry)."""
         self._committed_at = 0
         """The transaction is committed already: the request is a late repetition."""
 

@@ -1,4 +1,4 @@
-"""Removing the tombstones that every read sees, with the rows that they hide (ADR 68)."""
+"""Removing the tombstones that every read sees, with the rows that they hide (docs/design/txn.md#ranges)."""
 
 from __future__ import annotations
 

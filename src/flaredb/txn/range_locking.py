@@ -1,4 +1,4 @@
-"""Locks on ranges: how they are taken, and what they mean for the commands on keys (ADR 68).
+"""Locks on ranges: how they are taken, and what they mean for the commands on keys (docs/design/txn.md#ranges).
 
 Others meet a range lock as an ordinary lock on the key that they want, and end it by the ordinary commands. So clients
 need know nothing of ranges.

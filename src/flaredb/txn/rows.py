@@ -1,11 +1,11 @@
-"""Rows of transactions in the engine (ADR 27): keys, locks and versions.
+"""Rows of transactions in the engine (docs/design/mvcc.md#storage): keys, locks and versions.
 
     txn-lock     enc(key)                       Lock
     txn-latest   enc(key)                       newest committed Version; of kind DELETE at 0 if there are only locks
     txn-history  enc(key) 00 ~commit_ts         older Version, or one of kind LOCK
                  enc(key) 01 ~start_ts          value of a lock or version of kind PUT_LONG
                  enc(key) 02 ~start_ts          rollback record: the transaction can never lock the key again
-                 enc(key) 03 ~expiry_ts         mark: the version in txn-latest expires then (ADR 56)
+                 enc(key) 03 ~expiry_ts         mark: the version in txn-latest expires then (docs/design/mvcc.md)
 
 ``enc`` is the memcomparable encoding, ``~ts`` the complement in eight bytes, which sorts newer ones first.
 A Version is its kind, commit_ts, start_ts, newest_ts (8 bytes each, big-endian), and the value of kind PUT.

@@ -1,6 +1,7 @@
-"""How log entries change a region's spans (ADR 68). Every replica does the same, from the entry and the spans alone.
+"""How log entries change a region's spans. Every replica does the same, from the entry and the spans alone.
 
 The changes name transactions, not rows. So those that end a lock need no latch: they can come in any order, and twice.
+See docs/design/txn.md#ranges.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""A set of spans that never changes: a B-tree in which a change copies only the paths to its leaves (ADR 68).
+"""A set of spans that never changes: a B-tree in which a change copies only the paths to its leaves.
 
 Each node knows the keys and the commit timestamps below it, so a search enters only the nodes that can have a result.
+See docs/design/txn.md#ranges.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The spans as FlareDB 0.4 stored them, and how they become fragments (ADR 68).
+"""The spans as FlareDB 0.4 stored them, and how they become fragments (docs/design/txn.md#ranges).
 
 In such a list fences may overlap, and every tombstone notes the writes in its range. Until a log entry ends that, a
 replica must make exactly the same list as one of 0.4 did, because replicas are compared by it.

@@ -1,6 +1,7 @@
-"""Rewrites the rows of a region so that they say the same without its spans, for those who copy rows (ADR 68).
+"""Rewrites the rows of a region so that they say the same without its spans, for those who copy rows.
 
 The result is what deletes of single keys would have left. Locks that only protect a range are left out.
+See docs/design/txn.md#ranges.
 """
 
 from __future__ import annotations

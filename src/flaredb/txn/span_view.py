@@ -1,4 +1,4 @@
-"""Shows range deletes as rows of single keys, so that the rules for keys serve them too (ADR 68).
+"""Shows range deletes as rows of single keys, so that the rules for keys serve them too (docs/design/txn.md#ranges).
 
 A key under a tombstone looks as if the same transaction had deleted it by name: ``txn-latest`` has a version of kind
 DELETE, and its real row is the newest version in ``txn-history``. Whoever writes the key stores these two rows first.

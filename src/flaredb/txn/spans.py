@@ -1,4 +1,4 @@
-"""What a region knows about whole ranges of keys: their locks and their tombstones (ADR 68).
+"""What a region knows about whole ranges of keys: their locks and their tombstones (docs/design/txn.md#ranges).
 
 All bounds here are encoded keys, or END. A region's Spans never change: each change makes new ones, so a long read
 keeps those of its moment.

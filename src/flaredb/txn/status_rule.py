@@ -1,4 +1,4 @@
-"""The one rule that decides what became of a transaction, for whoever meets its locks (ADR 47).
+"""The one rule that decides what became of a transaction, for whoever meets its locks (docs/design/txn.md#outcomes).
 
 1. A pessimistic lock has no value. It is dropped, and says nothing about the transaction's other locks.
 2. A commit or rollback record on the primary key decides.

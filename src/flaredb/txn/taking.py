@@ -1,4 +1,4 @@
-"""Turns a conditional write that takes the first free entry of a range into an ordinary one (ADR 87).
+"""Turns a conditional write that takes the first free entry of a range into an ordinary one (docs/design/txn.md).
 
 The choice is only a guess: what it has read becomes the conditions of the write.
 """

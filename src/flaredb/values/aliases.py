@@ -2,7 +2,8 @@
 
 Values are stored under the names of their fields, and Pydantic is told so. But it looks for aliases again behind a
 model's own ``__init__``, in a model that a validator constructs, and before 2.14 behind a wrap validator. So the fields
-behind such code are verified after reading, and are given under their aliases if they did not arrive (ADR 89).
+behind such code are verified after reading, and are given under their aliases if they did not arrive.
+See docs/design/tables.md#values.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finds the parts of a value that read back with another meaning (ADR 89)."""
+"""Finds the parts of a value that read back with another meaning (docs/design/tables.md#values)."""
 
 from __future__ import annotations
 

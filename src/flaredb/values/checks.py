@@ -1,4 +1,4 @@
-"""The check before each write: the value reads back with the same meaning, or is refused (ADR 89)."""
+"""The check before each write: the value reads back with the same meaning, or is refused (docs/design/tables.md)."""
 
 from __future__ import annotations
 

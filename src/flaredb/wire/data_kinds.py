@@ -1,4 +1,4 @@
-"""The call by which PD asks a store what helps to tell raw clients from transactional ones (docs/adr/0034)."""
+"""The call by which PD asks a store what helps to tell raw clients from transactional ones (docs/design/clients.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Region bounds for transactional clients, which encode keys (memcomparable) and must be able to decode every bound.
 
 Regions also split between raw keys, where there may be no encoded key. So each bound is rounded up to the next encoded
-key, which moves no encoded key to another region. A region that holds no encoded key is left out (docs/adr/0034).
+key, which moves no encoded key to another region. A region that holds no encoded key is left out.
+See docs/design/clients.md#region-bounds.
 """
 
 from __future__ import annotations

@@ -86,7 +86,7 @@ CLAIMS_MAX = 200
 
 
 class HistoryReport(msgspec.Struct, frozen=True):
-    """What a process that writes backups tells PD (ADR 90)."""
+    """What a process that writes backups tells PD (docs/design/backups.md#branches)."""
 
     claim: int = 0
     """The timestamp of a backup whose manifest it is about to write."""
@@ -100,7 +100,7 @@ class HistoryReport(msgspec.Struct, frozen=True):
 
 
 class TimelineRecord(msgspec.Struct, array_like=True, frozen=True):
-    """Which copy of a cluster this is, and where its backups must be found (ADR 90)."""
+    """Which copy of a cluster this is, and where its backups must be found (docs/design/backups.md#branches)."""
 
     timeline: str = ""
     """Empty unless the cluster has been a database directory."""

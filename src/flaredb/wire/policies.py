@@ -1,4 +1,4 @@
-"""Policies: small records that operators change at PD, and of which every store keeps a copy (ADR 73).
+"""Policies: small records that operators change at PD, and of which every store keeps a copy (docs/design/deploy.md).
 
 A store asks ``EXCHANGE_POLICIES`` again and again. Each side takes what descends from its own version, so a PD that
 was rebuilt gets them back from the stores. PD delays an answer that has no news.

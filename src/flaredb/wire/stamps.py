@@ -1,7 +1,7 @@
-"""How a client tells its own time with each request, so that a leader's lease can cover the request (ADR 16).
+"""How a client tells its own time with each request, so that a leader's lease can cover the request.
 
 The metadata of a stream name the client's machine, and each message ends with a field that has the time. Servers that
-do not know them ignore both.
+do not know them ignore both. See docs/design/leaders.md#leases.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Large requests and responses on a link that needs longer for them than any of the client's timers (ADR 51)."""
+"""Large requests and responses on a link that needs longer for them than any of the client's timers.
+
+See docs/design/clients.md#failures.
+"""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Tables are stored as docs/adr/0070-tables.md says, and what a release has stored stays readable."""
+"""Tables are stored as docs/design/tables.md#format says, and what a release has stored stays readable."""
 
 from __future__ import annotations
 

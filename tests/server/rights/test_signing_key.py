@@ -1,4 +1,4 @@
-"""The key that signs timestamps reaches stores, and no client (ADR 79)."""
+"""The key that signs timestamps reaches stores, and no client (docs/design/pd.md#signatures)."""
 
 import signal
 

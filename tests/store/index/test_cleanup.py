@@ -1,4 +1,4 @@
-"""An index row goes when its work is done or its key is deleted, and not before (ADR 81)."""
+"""An index row goes when its work is done or its key is deleted, and not before (docs/design/mvcc.md#index)."""
 
 import pytest
 

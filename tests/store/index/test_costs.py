@@ -1,4 +1,7 @@
-"""What a change costs garbage collection, expiry and watches does not depend on the rows beside it (ADR 81)."""
+"""What a change costs garbage collection, expiry and watches does not depend on the rows beside it.
+
+See docs/design/mvcc.md#index.
+"""
 
 import pytest
 

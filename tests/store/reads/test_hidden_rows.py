@@ -1,4 +1,4 @@
-"""Scans learn where range tombstones hide most rows, and still find what gets find (ADR 68)."""
+"""Scans learn where range tombstones hide most rows, and still find what gets find (docs/design/txn.md#ranges)."""
 
 from random import Random
 

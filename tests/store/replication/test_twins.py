@@ -1,4 +1,7 @@
-"""A store that takes Raft's shortcuts sends, stores and answers the same as a twin that takes none (ADR 61)."""
+"""A store that takes Raft's shortcuts sends, stores and answers the same as a twin that takes none.
+
+See docs/design/cores.md#fast-paths.
+"""
 
 from __future__ import annotations
 

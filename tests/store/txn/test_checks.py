@@ -1,4 +1,4 @@
-"""Checks of reads, and the extra key of a scan, follow the rules of all reads (ADR 53)."""
+"""Checks of reads, and the extra key of a scan, follow the rules of all reads (docs/design/txn.md#validation)."""
 
 import msgspec
 import pytest

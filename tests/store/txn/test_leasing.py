@@ -1,4 +1,4 @@
-"""What a get says of the read leases on its key (ADR 93)."""
+"""What a get says of the read leases on its key (docs/design/tables.md#read-leases)."""
 
 import pytest
 

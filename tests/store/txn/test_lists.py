@@ -1,4 +1,4 @@
-"""The entries that a store merges, and the rows that it follows, are read like any others (ADR 111)."""
+"""The entries that a store merges, and the rows that it follows, are read like any others (docs/design/tables.md)."""
 
 from dataclasses import replace
 from unittest.mock import Mock

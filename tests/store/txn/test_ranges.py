@@ -1,4 +1,7 @@
-"""Range locks and range tombstones in the store's core: latches, waits, and all that happens to a region (ADR 68)."""
+"""Range locks and range tombstones in the store's core: latches, waits, and all that happens to a region.
+
+See docs/design/txn.md#ranges.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Spans through restores, recovery and comparisons, and that no record of them outlives its rows (ADR 68)."""
+"""Spans through restores, recovery and comparisons, and that no record of them outlives its rows.
+
+See docs/design/txn.md#ranges.
+"""
 
 from flaredb.model.commands import PUT, TXN_LATEST, TxnDelete, Write
 from flaredb.model.orders import ChangeKind

@@ -1,4 +1,7 @@
-"""A store refuses what garbage collection has passed, whatever PD remembers (ADR 35). Here PD always says 0."""
+"""A store refuses what garbage collection has passed, whatever PD remembers. Here PD always says 0.
+
+See docs/design/mvcc.md#gc.
+"""
 
 import pytest
 

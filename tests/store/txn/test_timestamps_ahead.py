@@ -1,4 +1,4 @@
-"""No command runs with a timestamp that PD has not issued (ADR 79)."""
+"""No command runs with a timestamp that PD has not issued (docs/design/pd.md#signatures)."""
 
 from dataclasses import replace
 from typing import get_args

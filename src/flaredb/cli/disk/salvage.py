@@ -1,4 +1,4 @@
-"""``flaredb disk salvage``: copies what is readable of a database directory into a new one (ADR 104)."""
+"""``flaredb disk salvage``: copies what is readable of a database directory into a new one (docs/design/disks.md)."""
 
 from __future__ import annotations
 

@@ -82,7 +82,7 @@ def judge_clock(samples: Sequence[ClockSample], pd_clock_ahead_s: float | None =
 
 
 def _timestamps_ahead(ahead_s: float) -> Finding:
-    """PD's timestamps are ahead of its own clock (ADR 49)."""
+    """PD's timestamps are ahead of its own clock (docs/design/pd.md#timestamps)."""
     return warning(
         "clock",
         f"PD's timestamps are {ago(ahead_s)} ahead of its clock: PD was recovered, or its clock was ahead; "

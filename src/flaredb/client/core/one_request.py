@@ -1,4 +1,7 @@
-"""A call that usually ends with its first request, which a synchronous caller may send itself (ADR 116)."""
+"""A call that usually ends with its first request, which a synchronous caller may send itself.
+
+See docs/design/clients.md#direct-calls.
+"""
 
 from __future__ import annotations
 

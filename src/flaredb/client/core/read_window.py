@@ -1,4 +1,7 @@
-"""How many bytes a read asks for at a time, so that each of its pages arrives well within a timeout (ADR 96)."""
+"""How many bytes a read asks for at a time, so that each of its pages arrives well within a timeout.
+
+See docs/design/clients.md#scans.
+"""
 
 from __future__ import annotations
 

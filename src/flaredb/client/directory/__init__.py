@@ -1,1 +1,1 @@
-"""A directory as a database: its files, and how programs share its servers (ADR 58)."""
+"""A directory as a database: its files, and how programs share its servers (docs/design/deploy.md#directories)."""

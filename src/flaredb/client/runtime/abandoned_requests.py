@@ -1,4 +1,4 @@
-"""Keeps a raw write back while an abandoned one of the same keys has no response (ADR 80).
+"""Keeps a raw write back while an abandoned one of the same keys has no response (docs/design/txn.md#attempts).
 
 A raw call that is given up sends nothing more. But what it has sent could be overtaken, on another stream or store.
 The same holds for a call whose thread makes other calls meanwhile, as a signal handler does.

@@ -1,4 +1,4 @@
-"""Keeps a program's finalizers from holding up the I/O thread of a synchronous client (ADR 54).
+"""Keeps a program's finalizers from holding up the I/O thread of a synchronous client (docs/design/clients.md#threads).
 
 Python's garbage collector runs finalizers in the thread whose allocation makes a collection due. That would usually be
 the I/O thread, where a ``__del__`` that is slow, or that calls the client, holds up all calls. Two modules need this:

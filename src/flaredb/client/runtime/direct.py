@@ -1,7 +1,8 @@
-"""Lets a synchronous caller send the request of a OneRequest itself, which saves two changes of thread (ADR 116).
+"""Lets a synchronous caller send the request of a OneRequest itself, which saves two changes of thread.
 
 The caller runs the call's own plan up to its first step, and gives it the store's response. It handles nothing else:
 at any other step or outcome the plan moves to the I/O thread, and goes on there from where it is.
+See docs/design/clients.md#direct-calls.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The event loop of a synchronous client's I/O thread (ADR 54).
+"""The event loop of a synchronous client's I/O thread (docs/design/clients.md#threads).
 
 asyncio's own loops do not fit every program: they keep state in the kernel that a fork would share, follow a clock that
 tests freeze, and stay "the running loop" while they wait, which other greenlets would see.

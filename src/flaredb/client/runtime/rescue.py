@@ -1,4 +1,4 @@
-"""Ends requests that wait for a store which no longer leads their region (ADR 51).
+"""Ends requests that wait for a store which no longer leads their region (docs/design/clients.md#failures).
 
 Time alone never ends a request before its deadline: it only decides when to ask who leads. A request with a try
 (AskStore.try_ms) also ends if its store has given no sign of life for that long.

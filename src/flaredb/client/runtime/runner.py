@@ -1,10 +1,10 @@
-"""Runs the plans of one synchronous client: a caller hands its plan to the I/O thread, and waits (ADR 54).
+"""Runs the plans of one synchronous client: a caller hands its plan to the I/O thread, and waits.
 
 Signal handlers never run on that thread, and a caller holds nothing that others need. So a caller may be interrupted
 anywhere and for any time: that only gives up its own call, as a cancellation does with asyncio.
 
 Finalizers can run there, and may wait for anything. New calls then go to a fallback: another event loop, with
-connections of its own, which ends when it is no longer needed.
+connections of its own, which ends when it is no longer needed. See docs/design/clients.md#threads.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ _ENDED = "the program has closed the client's descriptors, or a MemoryError or t
 class Runner:
     """Hands the plans of a synchronous client to its I/O thread, and lets the caller wait for their results.
 
-    It starts that thread, and a fallback while the thread cannot take calls (ADR 54). It belongs to one process.
+    It starts that thread, and a fallback while the thread cannot take calls. It belongs to one process.
+    See docs/design/clients.md#threads.
     """
 
     def __init__(self, core: Core) -> None:

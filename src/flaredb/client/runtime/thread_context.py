@@ -1,4 +1,7 @@
-"""What differs for code that runs on an I/O thread of a synchronous client: its state, and its logging (ADR 54)."""
+"""What differs for code that runs on an I/O thread of a synchronous client: its state, and its logging.
+
+See docs/design/clients.md#threads.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Tables: typed records with a primary key and indexes, as a layer on the calls of a database (ADR 70)."""
+"""Tables: typed records with a primary key and indexes, as a layer on the calls of a database.
+
+See docs/design/tables.md#definition.
+"""

@@ -1,7 +1,7 @@
 """Takes back what builds have saved. ``sync_originals.py`` is generated from this file: scripts/gen_sync_calls.py.
 
 A build saves each older row with the table's version, marks it, and keeps the original under a key of its own. Any
-other write removes the mark (ADR 88).
+other write removes the mark (docs/design/tables.md#row-versions).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Where a program contradicts the stored definition of its table (ADR 88)."""
+"""Where a program contradicts the stored definition of its table (docs/design/tables.md#row-versions)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a table stores: its definition, rows and index entries. The format is in docs/adr/0070-tables.md.
+"""What a table stores: its definition, rows and index entries. The format is in docs/design/tables.md#format.
 
 Entries follow from a row's JSON and the stored definition alone, so any program can maintain and check any index.
 """

@@ -1,4 +1,4 @@
-"""How recipes take part in a transaction (ADR 59)."""
+"""How recipes take part in a transaction (docs/design/tables.md#recipes)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""PD's record of how far its continuous backup has come (ADR 75).
+"""PD's record of how far its continuous backup has come (docs/design/backups.md#continuous).
 
 A *log* is one unbroken series of files with the database's changes. It can restore nothing without its *base*, an
 ordinary backup. The *follower* is the process that writes the log (backup/follower.py), not a role in Raft. Two may run

@@ -1,4 +1,4 @@
-"""Records damaged stores, and lets one at a time be replaced (ADR 103).
+"""Records damaged stores, and lets one at a time be replaced (docs/design/disks.md#damage).
 
 The clearance is durable before a store hears of it. It lasts until no region has a replica on that store, or the store
 itself gives it back.

@@ -5,7 +5,8 @@ need; it follows once no lock of an older transaction is left. A service such as
 versions that it still reads. TiKV's older clients call barriers service safe points.
 
 Only a round of PD's own worker raises the GC safe point, because a client that collects garbage can miss locks. Such a
-client decides when a round runs and how far it goes (ADR 35). ``wall_ms`` is the cluster time (timekeeping.py).
+client decides when a round runs and how far it goes. ``wall_ms`` is the cluster time (timekeeping.py).
+See docs/design/mvcc.md#gc.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""What keeps garbage collection and the continuous backup behind, and whether that makes them late (ADR 83)."""
+"""What keeps garbage collection and the continuous backup behind, and whether that makes them late.
+
+See docs/design/mvcc.md#gc.
+"""
 
 from __future__ import annotations
 

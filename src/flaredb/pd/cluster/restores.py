@@ -1,4 +1,4 @@
-"""Remembers the restores that have begun and not ended (ADR 91)."""
+"""Remembers the restores that have begun and not ended (docs/design/backups.md#restores)."""
 
 from __future__ import annotations
 

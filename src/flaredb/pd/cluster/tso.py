@@ -4,9 +4,9 @@ A timestamp is a millisecond and a counter of 18 bits within it. Before a millis
 the upper bound, and the next leader issues nothing below it (wire facts 3.9). The bound is renewed long before it is
 reached, so that no call waits for the write.
 
-Values and locks expire by timestamps, so their time must neither leap nor stand still (ADR 49). A new leader therefore
+Values and locks expire by timestamps, so their time must neither leap nor stand still. A new leader therefore
 waits until its time has reached the bound. If the cluster time goes back, the oracle's time goes on, at an offset that
-is saved too.
+is saved too. See docs/design/pd.md#timestamps.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ from flaredb.wire.pd_states import TsoRecord
 
 TIMESTAMPS_PER_MS = 1 << LOGICAL_BITS
 SPARE_TIMESTAMPS = 127
-"""Left out after each response, so that a store can commit many writes in order without asking again (ADR 87)."""
+"""Left out after each response, so that a store can commit many writes in order without asking again.
+
+See docs/design/txn.md#one-request.
+"""
 RAISE_MS_MAX = 24 * 3_600_000
 OLD_SAVE_INTERVAL_MS = 3_000
 """The default interval of releases before 0.4, whose record has nothing but the bound."""

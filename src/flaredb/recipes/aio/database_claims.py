@@ -1,4 +1,4 @@
-"""How workers find and claim the jobs of database_jobs.py, and move the head (ADR 59)."""
+"""How workers find and claim the jobs of database_jobs.py, and move the head (docs/design/tables.md#recipes)."""
 
 from __future__ import annotations
 

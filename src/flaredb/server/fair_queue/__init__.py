@@ -1,1 +1,4 @@
-"""The fair queue shares a store between its clients, counts what each asks for, and keeps to their limits (ADR 74)."""
+"""The fair queue shares a store between its clients, counts what each asks for, and keeps to their limits.
+
+See docs/design/load.md#fair-queue.
+"""

@@ -1,4 +1,4 @@
-"""What the limits of clients allow, and when (ADR 74). Pure.
+"""What the limits of clients allow, and when (docs/design/load.md#fair-queue). Pure.
 
 A request is paid for afterwards: it passes once all earlier ones are paid, so none is too large for a limit. Smaller
 ones may also pass meanwhile, at a share of the rate, which the larger ones then pay for.

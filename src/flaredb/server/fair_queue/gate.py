@@ -1,4 +1,4 @@
-"""Decides when the requests of clients reach the store (ADR 74). For the core this is a delay in the network.
+"""Decides when the requests of clients reach the store. For the core this is a delay in the network.
 
 Requests pass at once if they are small, or if their client has the store to itself. The others wait here. Each round of
 the event loop passes on a little work, of the client that has had the least, and of that client's connection that has
@@ -6,6 +6,7 @@ had the least. A client has only a little large work in the store at a time.
 
 Invariants: every request is passed on or answered exactly once. The requests of a connection keep their order, except
 that watches, and requests that end locks, go ahead. Those of one transaction keep their order.
+See docs/design/load.md#fair-queue.
 """
 
 from __future__ import annotations
@@ -261,7 +262,10 @@ class Gate:
         self._give(waiting.request.token, ServerIsBusy("the call was given up while the request waited", 0))
 
     def _drop_ordinary(self, flow: Flow) -> None:
-        """The client may have repeated these on a new connection, and written newer values since (ADR 51)."""
+        """The client may have repeated these on a new connection, and written newer values since.
+
+        See docs/design/clients.md#failures.
+        """
         flow.by_transaction.clear()
         for waiting in list(flow.ordinary):
             del flow.ordinary[waiting]

@@ -1,7 +1,8 @@
-"""Delays the requests of limited clients, and the answers to their reads, whose size is known only then (ADR 74).
+"""Delays the requests of limited clients, and the answers to their reads, whose size is known only then.
 
 Invariants: every request is passed on or refused exactly once. Nothing waits until its caller's deadline: it is refused
 before, so that the caller knows that it was not applied. What ends locks never waits.
+See docs/design/load.md#fair-queue.
 """
 
 from __future__ import annotations

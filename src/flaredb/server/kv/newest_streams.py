@@ -1,4 +1,4 @@
-"""Closes a connection that its client has replaced (ADR 51).
+"""Closes a connection that its client has replaced (docs/design/clients.md#failures).
 
 A silent connection may deliver a write much later, after the client has repeated it and written a newer value.
 """

@@ -1,4 +1,4 @@
-"""Requests of clients that got rounded bounds from PD, which their region id shows (docs/adr/0034).
+"""Requests of clients that got rounded bounds from PD, which their region id shows (docs/design/clients.md).
 
 These bounds are exact for transactions. A raw client would skip the rows between the region's end and the rounded one,
 so it is refused with the real bounds.

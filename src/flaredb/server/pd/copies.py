@@ -1,4 +1,4 @@
-"""Tells a member of PD from a copy of its directory that is started elsewhere (ADR 22)."""
+"""Tells a member of PD from a copy of its directory that is started elsewhere (docs/design/disks.md#identity)."""
 
 from __future__ import annotations
 

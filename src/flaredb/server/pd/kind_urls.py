@@ -1,4 +1,4 @@
-"""PD's URLs for one kind of client, raw or transactional (docs/adr/0034).
+"""PD's URLs for one kind of client, raw or transactional (docs/design/clients.md#region-bounds).
 
 Clients use the URL that they are given only to ask for PD's members, so there the members are named by their URLs of
 the same kind.

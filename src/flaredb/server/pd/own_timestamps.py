@@ -1,4 +1,7 @@
-"""The store of a directory gets its timestamps from the PD on its own event loop, by a function call (ADR 58)."""
+"""The store of a directory gets its timestamps from the PD on its own event loop, by a function call.
+
+See docs/design/deploy.md#directories.
+"""
 
 from __future__ import annotations
 

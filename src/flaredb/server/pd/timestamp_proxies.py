@@ -1,4 +1,4 @@
-"""Notices that requests for timestamps queue up at PD, and chooses the stores that combine them (ADR 79).
+"""Notices that requests for timestamps queue up at PD, and chooses the stores that combine them (docs/design/pd.md).
 
 The rule: PD names proxies only while requests keep waiting longer for it than the detour through a store would take.
 Each round of the event loop is judged by its number of requests, in this order:

@@ -13,7 +13,10 @@ returns to 1 once a connection has had confirmations at twice as many polls as i
 from __future__ import annotations
 
 POLLS_PER_ELECTION = 4
-"""By default that is a poll every 0.2 s, which is how often the receiver confirms that bytes arrive (ADR 94)."""
+"""By default that is a poll every 0.2 s, which is how often the receiver confirms that bytes arrive.
+
+See docs/design/leaders.md#peer-protocol.
+"""
 
 PATIENCE_POLLS = 8
 """Two election timeouts."""

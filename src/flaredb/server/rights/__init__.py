@@ -1,1 +1,1 @@
-"""Rights by prefix (ADR 73): the checks of stores and of PD."""
+"""Rights by prefix (docs/design/deploy.md#rights): the checks of stores and of PD."""

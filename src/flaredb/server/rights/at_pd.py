@@ -1,4 +1,7 @@
-"""Rights by prefix at a member of PD: the safe point, barriers, and pages about the whole cluster (ADR 73)."""
+"""Rights by prefix at a member of PD: the safe point, barriers, and pages about the whole cluster.
+
+See docs/design/deploy.md#rights.
+"""
 
 from __future__ import annotations
 

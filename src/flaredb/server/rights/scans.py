@@ -1,4 +1,4 @@
-"""Scans that begin in a client's keys and go on beyond them (ADR 73).
+"""Scans that begin in a client's keys and go on beyond them (docs/design/deploy.md#rights).
 
 Such a scan runs to the end of those keys. Its rows are sent if they are all that the whole scan would have returned
 from the region. Otherwise it is refused: a short page tells clients that the region has no more.

@@ -1,4 +1,7 @@
-"""Defaults that depend on the machine and on other settings (docs/adr/0060). What a person has set always wins."""
+"""Defaults that depend on the machine and on other settings. What a person has set always wins.
+
+See docs/design/load.md#memory.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +73,7 @@ def load_fitted_settings(path: Path | None, flags: Mapping[str, Any]) -> StoreSe
 
 
 def _region_sizes(settings: StoreSettings, given: Mapping[str, Any]) -> dict[str, int]:
-    """Sizes of regions that the store's disk can take in, as far as they are not set (docs/adr/0011)."""
+    """Sizes of regions that the store's disk can take in, as far as they are not set (docs/design/regions.md#sizes)."""
     if "region-split-size" in given or settings.coprocessor.region_max_size_bytes:
         return {}
     directory = Path(settings.storage.data_dir).absolute()

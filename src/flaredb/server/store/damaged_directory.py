@@ -1,4 +1,4 @@
-"""What a data directory records of its damage, and how its files make way for a new store (ADR 103)."""
+"""What a data directory records of its damage, and how its files make way for a new store (docs/design/disks.md)."""
 
 from __future__ import annotations
 

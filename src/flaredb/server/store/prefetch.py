@@ -1,4 +1,4 @@
-"""Reads rows from the disk in threads before the store needs them (docs/adr/0063).
+"""Reads rows from the disk in threads before the store needs them (docs/design/load.md#prefetching).
 
 The core reads one row after the other, and while it waits for the disk nothing else happens in the store. So as long as
 reads wait for it, requests that look up keys are held here while threads look up the same keys, many at once. What

@@ -1,4 +1,4 @@
-"""Decides when the reclaimer examines a store's files (ADR 62). Pure.
+"""Decides when the reclaimer examines a store's files (docs/design/disks.md#reclaiming). Pure.
 
 The signal is the size of the write-ahead log at each poll: if it has changed, something was written. An examination is
 needed after a write, and for as long as the last one may have left work. It is due when the pause after the last one

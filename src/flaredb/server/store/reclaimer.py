@@ -1,12 +1,13 @@
 """Gives back the disk space of deleted rows: by itself where that pays, and everywhere when an administrator asks.
 
-The rule is a compaction that is triggered by space amplification (ADR 62). The signal is a table file whose first or
+The rule is a compaction that is triggered by space amplification. The signal is a table file whose first or
 last key is deleted. The live rows of its range are then counted, and the file is *wasteful* if less than two thirds are
 left (engine/rocks_tables.py). Wasteful files are compacted once their size reaches a threshold: CALM_WASTE_BYTES_MIN in
 a calm store, and ``max(BUSY_WASTE_BYTES_MIN, BUSY_WASTE_SHARE_MIN * all files)`` in a busy one.
 
 Files are examined on the loop, in slices that take a quarter of its time. They are compacted in a thread, which pauses
 for as long as it has worked. reclaim_schedule.py decides when the next examination begins.
+See docs/design/disks.md#reclaiming.
 """
 
 from __future__ import annotations

@@ -84,7 +84,7 @@ class Convergence:
         while problem := self._expiring_row():
             if self.world.now_us >= limit_us:
                 if self.cluster.wall_clocks.used_error_ms > EXPIRY_SECONDS * 1000:
-                    break  # clocks without a majority keep values longer, by their difference (ADR 49)
+                    break  # clocks without a majority keep values longer, by their difference (docs/design/pd.md)
                 raise Violation(f"a row that expires is still there after {EXPIRY_SECONDS} s: {problem}")
             self.world.run_until(self.world.now_us + POLL_EVERY_US)
         waiting = list(self.cluster.expiry.of_key)

@@ -1,4 +1,7 @@
-"""Checks of the range locks and range tombstones of all replicas (ADR 68), and counts of what has happened to them."""
+"""Checks of the range locks and range tombstones of all replicas, and counts of what has happened to them.
+
+See docs/design/txn.md#ranges.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets the checks tell which writes have had a spare timestamp (ADR 87).
+"""Lets the checks tell which writes have had a spare timestamp (docs/design/txn.md#spare-timestamps).
 
 Such a start_ts only identifies a write that has read nothing. It can be older than commits that the write must follow.
 """

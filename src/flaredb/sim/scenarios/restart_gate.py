@@ -1,9 +1,9 @@
-"""Checks the promise of ``flaredb status`` in both directions, on a cluster of its own with default settings (ADR 115).
+"""Checks the promise of ``flaredb status`` in both directions, on a cluster of its own with default settings.
 
 While nothing is wrong, the verdict must be healthy, also during splits and moves. Under a fault, the scenario follows
 the guide's loop of restarts: whenever the verdict is healthy, it stops a machine or server, and a new client must be
 served in every region. A wrong address, or a link that loses large packets, must fail the verdict even if the cluster
-happens to survive those stops. Some seeds ask from a computer that reaches only PD.
+happens to survive those stops. Some seeds ask from a computer that reaches only PD. See docs/design/deploy.md#health.
 """
 
 from __future__ import annotations

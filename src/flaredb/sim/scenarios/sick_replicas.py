@@ -1,10 +1,11 @@
-"""Checks the promise of ``replica_read`` (ADR 118): whatever happens to one replica, readers keep RATE_MIN of the rate
+"""Checks the promise of ``replica_read``: whatever happens to one replica, readers keep RATE_MIN of the rate
 that they have without the option, after at most one short wait. A slow disk delays reads only after a write, so
 probes can miss it, and the wait can recur after each probe. A follower that becomes far still responds, so it is left
 only once its mean has risen: the waits of the first TURN_US count as one.
 
 The seed chooses the readers, the regions, the writes, an earlier burst, and what happens to one store. The readers then
 take turns with and without the option. A crowd on one region must also gain by it, unless its leader is far away.
+See docs/design/leaders.md#follower-reads.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@ that waits on it must be answered as soon, and it must not lead again. If all di
 no leader may change. The same holds if a minority is slower without stalling, and then the median write may take at
 most SLOWDOWN_MAX times as long as before.
 
-A fast disk is synced on the event loop, so its first long sync freezes the process (ADR 50). If that happens when all
-disks become slow, leaders may change and writes fail once, but not again.
+A fast disk is synced on the event loop, so its first long sync freezes the process. If that happens when all
+disks become slow, leaders may change and writes fail once, but not again. See docs/design/leaders.md#slow-disks.
 """
 
 from __future__ import annotations

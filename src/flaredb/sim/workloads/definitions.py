@@ -1,6 +1,6 @@
 """Clients that use a table: they read its definition, and insert rows across regions only under the one they have seen.
 
-They share read leases (ADR 93). Another client changes the definition, and ends their locks by force.
+They share read leases (docs/design/tables.md). Another client changes the definition, and ends their locks by force.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""A client that sends timestamps ahead of PD's, in reads and writes, with true, false and no signatures (ADR 79).
+"""A client that sends timestamps ahead of PD's, in reads and writes, with true, false and no signatures.
 
 The checks of the other clients notice if that harms their transactions. This one checks that its own commits are seen.
+See docs/design/pd.md#signatures.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
 """Deletes expired rows from the disk, through the log of their region. Reads have not shown them since they expired.
 
-At intervals of StoreConfig.sweep_interval_ms a store takes the expiries that are due from its index (ADR 81), and
+At intervals of StoreConfig.sweep_interval_ms a store takes the expiries that are due from its index, and
 proposes the deletion of those rows in the regions that it leads. A write that meanwhile gives such a key a new value
 comes earlier in the log, so the deletion does nothing (writes/rows.py). Every replica puts a key back into the index
 for as long as its expired row exists, so none is forgotten if a proposal fails or the leader changes.
 
 A watch hears of an expiry by its deletion. So a store that leads a watched region looks ten times as often.
+See docs/design/mvcc.md#index.
 """
 
 from __future__ import annotations

@@ -1,1 +1,4 @@
-"""Notices that a store is slow or a region is stuck, and keeps leaders away from slow stores (docs/adr/0050)."""
+"""Notices that a store is slow or a region is stuck, and keeps leaders away from slow stores.
+
+See docs/design/leaders.md#slow-disks.
+"""

@@ -1,4 +1,4 @@
-"""How the core reacts to a bad block: it reports it, fails what needs the block, and goes on (ADR 103).
+"""How the core reacts to a bad block: it reports it, fails what needs the block, and goes on (docs/design/disks.md).
 
 A leader that cannot read rows hands over to the next voter of its region. No replica knows what the others can read,
 but going round them reaches one that can.

@@ -1,4 +1,4 @@
-"""What a store knows of its links to other stores, so that it does not take slow for dead (docs/adr/0094)."""
+"""What a store knows of its links to other stores, so that it does not take slow for dead (docs/design/leaders.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Finds the voters on this store that are far behind their regions. While there is one, the store is not ready.
 
 A follower cannot see how much it lacks, because a heartbeat names no commit index beyond its log. So it asks its leader
-for a read index, and has caught up if it applies that soon afterwards (ADR 86). Nothing in Raft depends on the result.
+for a read index, and has caught up if it applies that soon afterwards. Nothing in Raft depends on the result.
+See docs/design/regions.md#readiness.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Regions that hibernate: without ticks, heartbeats or steps they cost nothing but a little memory (docs/adr/0017).
+"""Regions that hibernate: without ticks, heartbeats or steps they cost nothing but a little memory.
 
 How a region begins to hibernate:
 
@@ -19,7 +19,7 @@ leader's store was heard as ticks without a leader, so the region gets a new lea
 
 Two duties remain. Hibernating leaders report their regions to PD at PD's interval. And the store asks PD about one
 hibernating replica after the other whether it still is a member: if the message that would have woken it was lost and
-it was removed right afterwards, nobody would ever write to it again.
+it was removed right afterwards, nobody would ever write to it again. See docs/design/leaders.md#hibernation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Adds rows to the index that an earlier release has written, or whose snapshot could not add them (ADR 81)."""
+"""Adds rows to the index that an earlier release has written, or whose snapshot could not add them.
+
+See docs/design/mvcc.md#index.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Brings the index back into agreement with the rows, where applying a change could not (ADR 81).
+"""Brings the index back into agreement with the rows, where applying a change could not (docs/design/mvcc.md#index).
 
 *Pruning* removes the rows of far expiries whose keys were deleted without being read: with a large range, with their
 replica, or by a restore. The *search for leftovers* runs after an upgrade, and adds rows for the dead versions that

@@ -1,4 +1,7 @@
-"""Adds the rows of a snapshot to the index while they are installed, so that nothing reads them again (ADR 81)."""
+"""Adds the rows of a snapshot to the index while they are installed, so that nothing reads them again.
+
+See docs/design/mvcc.md#index.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The rule by which every kind of split chooses its key (ADR 11).
+"""The rule by which every kind of split chooses its key (docs/design/regions.md#split-keys).
 
 Keys that belong together have a common prefix. So if a run of sorted keys has those of two tenants, or two tables,
 the neighbours in it that share the shortest prefix never belong to the same one, whatever the names are.

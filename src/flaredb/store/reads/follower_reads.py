@@ -1,8 +1,8 @@
-"""A follower serves reads of the database at an index that its leader names (ADR 118; the leader: read_index.py).
+"""A follower serves reads of the database at an index that its leader names (the leader: read_index.py).
 
 Such a round (rounds.py) takes the place of Raft's, because the leader must learn what is read. The follower never asks
 again after a refusal: it sends the round's clients to the leader, as it does if it lags, and at once if it knows that
-it cannot catch up.
+it cannot catch up. See docs/design/leaders.md#follower-reads.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Lets one client at a time take the next read lease on a key, however many want it (ADR 93)."""
+"""Lets one client at a time take the next read lease on a key, however many want it (docs/design/tables.md)."""
 
 from __future__ import annotations
 

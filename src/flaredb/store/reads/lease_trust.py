@@ -4,8 +4,9 @@ It is not known which of the two clocks is wrong, and it does not matter: the st
 lease, in all its regions. It confirms reads by ReadIndex rounds instead, which do not depend on clocks.
 
 The rule is that leases are trusted exactly while no responding store's clock is proved too fast. Leases assume a
-bounded clock drift: each clock's rate may be off by CLOCK_RATE_PERCENT, so two may differ by 105 : 95 (ADR 16).
+bounded clock drift: each clock's rate may be off by CLOCK_RATE_PERCENT, so two may differ by 105 : 95.
 clock_watch.py proves a larger ratio from heartbeats, and withdraws that only after a whole window of good samples.
+See docs/design/leaders.md#leases.
 """
 
 from __future__ import annotations

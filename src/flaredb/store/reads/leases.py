@@ -1,4 +1,4 @@
-"""Decides whether a lease covers a read. It is the only place where a store's reads rely on one (ADR 16).
+"""Decides whether a lease covers a read. It is the only place where a store's reads rely on one.
 
 Invariant: a read skips the round only if the leader's clock and its client's clock each show that the lease was running
 when the client sent it. So one of the two may have stood still, as in a machine that its hypervisor has paused.
@@ -16,6 +16,7 @@ below zero can mean that the client's clock has stood still, so that proves noth
 The proof covers the rows, but no time that the store learns after c. So a request loses its stamp if it is parked, or
 is decided at a timestamp that the store chooses. Values expire by a time from before the lease (txn/expiring.py).
 A list tells its client how long the lease goes on, and the client drops a response that arrives later (reach.py).
+See docs/design/leaders.md#leases.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Reads the rows that a command is going to look up by their keys, only to bring them into the engine's cache.
 
-Threads of server/store/prefetch.py do so ahead of the command, so that the core does not wait for the disk (ADR 63).
+Threads of server/store/prefetch.py do so ahead of the command, so that the core does not wait for the disk.
 The rows are dropped, because they may change before the command runs. Only their size is of use, to size the next job.
+See docs/design/load.md#prefetching.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Lets a read without a timestamp use other regions that the store leads, besides the one that it names (ADR 111).
+"""Lets a read without a timestamp use other regions that the store leads, besides the one that it names.
 
 Such a read runs within one step, so it finds all regions in one state of the engine. A region joins it on the terms of
 a lone get: a lease covers the request, and all committed rows are applied. Nothing is waited for.
+See docs/design/tables.md#pages.
 """
 
 from __future__ import annotations

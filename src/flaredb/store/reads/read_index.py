@@ -1,4 +1,4 @@
-"""The leader's side of a follower's reads of the database (ADR 118). The follower's side is in rounds.py.
+"""The leader's side of a follower's reads of the database. The follower's side is in rounds.py.
 
 A request for a read index is a read like any other: it passes the checks of checks.py, and runs once the leader is
 confirmed. Then the leader notes the timestamp and the keys, as if it served those reads itself. So every
@@ -8,6 +8,7 @@ applied, and responds with its applied index.
 A request confirms the leader by itself if the two replicas are a quorum. The follower sent it after its reads had
 arrived, and had then voted in no later term than the leader's. Nor has the leader, so no other had been elected. The
 follower accepts the response only if that still holds for itself. With more voters, a round confirms the leader.
+See docs/design/leaders.md#follower-reads.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Remembers the few keys that matter in ranges of ``txn-latest`` and ``txn-lock`` that are mostly deleted (ADR 71).
+"""Remembers the few keys that matter in ranges of ``txn-latest`` and ``txn-lock`` that are mostly deleted.
 
 A key that was deleted, by name or by a range tombstone, or that has expired keeps its row until garbage collection, and
 the engine keeps a trace of every removed row and lock for longer. Scans that meet many of them note the range here
-(skipping.py), and so do mass deletes (survey.py). Later scans look up its keys.
+(skipping.py), and so do mass deletes (survey.py). Later scans look up its keys. See docs/design/mvcc.md#counts.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Finds sparse ranges (sparse_ranges.py) when their keys are deleted or expire, before a scan meets them (ADR 71).
+"""Finds sparse ranges (sparse_ranges.py) when their keys are deleted or expire, before a scan meets them.
 
 Every replica looks at the neighbours of a sample of these keys, and goes on as long as most of them are gone too.
+See docs/design/mvcc.md#counts.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""When a damaged store stops, and what becomes of its files (ADR 103).
+"""When a damaged store stops, and what becomes of its files (docs/design/disks.md#damage).
 
 A running store only stops. Files are given up by the next start alone, right after it has checked everything again.
 """

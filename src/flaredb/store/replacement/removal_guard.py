@@ -1,4 +1,4 @@
-"""Keeps a store that was removed from the cluster from deleting its replicas (ADR 103).
+"""Keeps a store that was removed from the cluster from deleting its replicas (docs/design/disks.md#damage).
 
 An unsafe recovery may have given it up while it was only cut off. Its replicas then look like any that have missed
 their removal (store/replicas/removal.py), but can have the last copy of acknowledged writes.

@@ -1,4 +1,4 @@
-"""The byte sample of a replica: a few of its rows, which give the size of any part of it (ADR 11).
+"""The byte sample of a replica: a few of its rows, which give the size of any part of it (docs/design/regions.md).
 
     meta   0f 03 cf:1 key       size:u32be of the row's key and value
 

@@ -2,7 +2,7 @@
 
 A sample is missing after an earlier release has changed the region. It is too coarse once the region has only a small
 part of the rows that it was made for. Writes keep it current while the region is read, so that needs no snapshot, and
-goes on after a restart. Leaders and followers do the same, and neither has to be awake (ADR 11).
+goes on after a restart. Leaders and followers do the same, and neither has to be awake (docs/design/regions.md).
 """
 
 from __future__ import annotations

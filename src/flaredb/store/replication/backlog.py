@@ -1,4 +1,4 @@
-"""Keeps leadership from a follower that has the log, but is far behind in applying it (ADR 86).
+"""Keeps leadership from a follower that has the log, but is far behind in applying it (docs/design/regions.md).
 
 A leader knows only what its followers have stored. So the follower speaks up, in the same way as after a snapshot
 (snapshots/filling.py). That takes a few ticks, during which it declines to campaign.

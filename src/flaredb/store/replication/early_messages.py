@@ -3,7 +3,7 @@
 If a store is slow to apply a split, it gets vote requests and appends for new regions that do not exist there yet. An
 empty replica created from such a message would overlap the parent, which still owns the range. So the newest message of
 each kind is kept and delivered when the split creates the replica. Messages beyond the limits are dropped, as a network
-may do; Raft repeats them (docs/adr/0013).
+may do; Raft repeats them (docs/design/regions.md#replicas).
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The shortcut for the next entry of a steady region, and for its acknowledgement (raft/steady.py, docs/adr/0061).
+"""The shortcut for the next entry of a steady region, and for its acknowledgement (raft/steady.py).
 
 It takes only messages that incoming.py and sanity.py would pass on to Raft as they are.
+See docs/design/cores.md#fast-paths.
 """
 
 from __future__ import annotations

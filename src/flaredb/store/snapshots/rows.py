@@ -1,4 +1,7 @@
-"""Writes the rows of a snapshot's file, a slice at a time, and may begin while the file still arrives (ADR 84)."""
+"""Writes the rows of a snapshot's file, a slice at a time, and may begin while the file still arrives.
+
+See docs/design/regions.md#snapshots.
+"""
 
 from __future__ import annotations
 

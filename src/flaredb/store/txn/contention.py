@@ -1,4 +1,7 @@
-"""Counts a store's conflicts and lock waits, and remembers which clients hold locks (ADR 44). No decision uses it."""
+"""Counts a store's conflicts and lock waits, and remembers which clients hold locks. No decision uses it.
+
+See docs/design/deploy.md#traces.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A view of a region's rows that is complete without the region's spans, as a backup needs it (ADR 68)."""
+"""A view of a region's rows that is complete without the region's spans, as a backup needs it (docs/design/txn.md)."""
 
 from __future__ import annotations
 

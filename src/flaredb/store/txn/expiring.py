@@ -1,4 +1,4 @@
-"""What a store must know for transactional values that expire (ADR 56): PD's time.
+"""What a store must know for transactional values that expire (docs/design/mvcc.md#expiry): PD's time.
 
 A read tells by its own timestamp what has expired. One at MAX_TS has none, and goes by the largest that the store has
 seen, so what any reader has found expired stays so. That can be old: if a value may have expired by now, the store asks

@@ -1,6 +1,6 @@
 """Removes old versions of transactional data, through the log of their region, once PD's GC safe point has risen.
 
-A store takes the keys that have changed up to the safe point from its index (ADR 81). In the regions that it leads,
+A store takes the keys that have changed up to the safe point from its index. In the regions that it leads,
 it deletes what no read at the safe point or above needs. The deletions are ordinary commands, so they take turns with
 transactions on the same keys, and replicas stay equal.
 
@@ -14,6 +14,8 @@ A *pass* is the work for one safe point. It has two parts:
 2. Read the index in batches: gather keys (``_keys``), divide them into deletions (``_due``), propose these
    (``_deletions``), and drop the batch's index rows once all are decided. The index is sorted by *period*, which is
    about a second of timestamps (txn/change_index.py).
+
+See docs/design/mvcc.md#index.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A transaction's heartbeat counts from its arrival at the leader (ADR 96).
+"""A transaction's heartbeat counts from its arrival at the leader (docs/design/txn.md#heartbeats).
 
 It may take long to reach the primary's lock: the prewrite of that lock may still be on its way, or the heartbeat may
 wait behind large writes in the log. To take a transaction for alive is always safe, so this is only kept in memory.

@@ -1,4 +1,4 @@
-"""Lets the conditional writes that queue for one key share a log entry (ADR 87).
+"""Lets the conditional writes that queue for one key share a log entry (docs/design/txn.md#one-request).
 
 Each is decided on the rows that those before it will leave. That is safe because an entry is applied as a whole or not
 at all. A command that would write nothing keeps waiting for its latch, since its response would not wait for the entry.

@@ -1,4 +1,7 @@
-"""Hands requests to the server's lock resolver if they cannot be decided by the rows of one region (ADR 47)."""
+"""Hands requests to the server's lock resolver if they cannot be decided by the rows of one region.
+
+See docs/design/txn.md#outcomes.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Keeps a store's GC safe point on its disk, at or above that of every collection that has touched its data (ADR 35).
+"""Keeps a store's GC safe point on its disk, at or above that of every collection that has touched its data.
 
 One value serves all regions of the store, so splits and merges need not pass it on. It is written before the index
 of changes is trimmed, and in the batch that applies a collection or begins to install a snapshot.
+See docs/design/mvcc.md#gc.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""How a region's range locks and range tombstones are stored (ADR 68). Splits, merges and snapshots pass them on.
+"""How a region's range locks and range tombstones are stored. Splits, merges and snapshots pass them on.
 
 They begin as a list in one record, the only form of 0.4. Once the spans are fragmented, that record
-is only a mark, and each span has a row behind it.
+is only a mark, and each span has a row behind it. See docs/design/txn.md#ranges.
 """
 
 from __future__ import annotations

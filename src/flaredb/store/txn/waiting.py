@@ -2,9 +2,9 @@
 
 Every wait has a limit, because only a client finds out whether the holder is still alive.
 
-Waits must not form cycles (ADR 55). Those of pessimistic locks are known to the deadlock detector. A transaction that
+Waits must not form cycles. Those of pessimistic locks are known to the deadlock detector. A transaction that
 may have prewritten other keys waits only for the prewritten lock of an older one; of any other lock its client hears
-at once.
+at once. See docs/design/txn.md#waits.
 """
 
 from __future__ import annotations

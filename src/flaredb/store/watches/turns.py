@@ -1,4 +1,4 @@
-"""Watches of one range that take turns, as the waiting workers of a queue do (ADR 59).
+"""Watches of one range that take turns, as the waiting workers of a queue do (docs/design/tables.md#recipes).
 
 It is enough that one of them is up to date, and that is the newest. If it is woken and nobody takes its place, it may
 be dead or frozen, so ever more of the others are woken.

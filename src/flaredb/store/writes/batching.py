@@ -1,4 +1,4 @@
-"""Decides whether a region's writes, raw or transactional, wait in order to share a log entry (ADR 92).
+"""Decides whether a region's writes, raw or transactional, wait in order to share a log entry (docs/design/cores.md).
 
 Most of an entry's cost does not depend on its size: messages, steps and syncs on three stores. So in a busy store a few
 small writes wait for the entry before them, as in Nagle's algorithm (RFC 896). With few clients they do not wait.

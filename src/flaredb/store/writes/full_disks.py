@@ -1,4 +1,4 @@
-"""What a store does about full disks, its own and those of others (docs/adr/0065).
+"""What a store does about full disks, its own and those of others (docs/design/disks.md#full-disks).
 
 A region takes new data while a majority of its voters is on stores that are not full. Its leader then leaves a full
 store, and a follower there stays behind once it has used half of its reserve. Without such a majority the leader

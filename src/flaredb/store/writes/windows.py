@@ -1,4 +1,4 @@
-"""Limits the large writes on each link to what it carries in about an election timeout (docs/adr/0094).
+"""Limits the large writes on each link to what it carries in about an election timeout (docs/design/leaders.md).
 
 A write in the log can no longer be refused, and all later ones of its region wait for it. So large writes wait in front
 of the log, where small ones pass them. The regions on a link share its window, which grows by what they commit and

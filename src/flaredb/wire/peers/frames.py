@@ -4,7 +4,7 @@ Fields are in the order of their dataclass. Those that most messages leave at th
 and the like) form an optional tail, which costs a single byte when absent. The fields for creating and removing
 replicas (the sender's range, the tombstone mark) form another. Beats, which idle regions send, have a list of their
 own that only compiled code reads and writes. A batch also carries the extra messages of untagged.py.
-MessagePack instead of protobuf, because these bytes are encoded and decoded for every write (docs/adr/0094).
+MessagePack instead of protobuf, because these bytes are encoded and decoded for every write (docs/design/leaders.md).
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Encoding of new kinds of extra message: a tag of two bytes, then the fields as a MessagePack array (ADR 110).
+"""Encoding of new kinds of extra message: a tag of two bytes, then the fields as a MessagePack array.
 
 A receiver skips a tag that it does not know, and fields behind the last one that it knows.
+See docs/design/leaders.md#peer-protocol.
 """
 
 from __future__ import annotations

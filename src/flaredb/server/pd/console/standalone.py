@@ -1,4 +1,7 @@
-"""The console of ``flaredb console``: an ordinary client that serves the page to its user's browser (ADR 42)."""
+"""The console of ``flaredb console``: an ordinary client that serves the page to its user's browser.
+
+See docs/design/deploy.md#console.
+"""
 
 from __future__ import annotations
 

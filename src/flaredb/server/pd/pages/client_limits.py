@@ -1,4 +1,4 @@
-"""Pages that show and change the limits of clients (ADR 74). None of them is in PD."""
+"""Pages that show and change the limits of clients (docs/design/load.md#fair-queue). None of them is in PD."""
 
 from __future__ import annotations
 

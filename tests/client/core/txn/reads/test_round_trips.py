@@ -1,4 +1,7 @@
-"""Counts and scans ask their regions together, and fetch little that their caller does not reach (ADR 98)."""
+"""Counts and scans ask their regions together, and fetch little that their caller does not reach.
+
+See docs/design/clients.md#scans.
+"""
 
 from dataclasses import dataclass
 from itertools import islice, pairwise

@@ -1,4 +1,4 @@
-"""How a commit turns adds into sums: it waits in the stores' lines for the locks of the counters (ADR 87).
+"""How a commit turns adds into sums: it waits in the stores' lines for the locks of the counters (docs/design/txn.md).
 
 These locks bring the newest values, and the sums are written as ordinary puts. All other keys are locked first, and the
 counters in key order. So a commit that holds a counter waits for nothing but later counters.

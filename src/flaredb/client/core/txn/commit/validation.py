@@ -1,7 +1,8 @@
 """Serializable commits: between the two phases, check at the commit timestamp what the transaction has read.
 
-If all is as it was, the transaction could as well have run at that one moment (ADR 53). Keys that it locks need no
+If all is as it was, the transaction could as well have run at that one moment. Keys that it locks need no
 check: their prewrite has failed if they changed. The client reads again what the stores do not check (store_checks.py).
+See docs/design/txn.md#validation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Orders a client's writes after its abandoned commits of the same keys (ADR 80).
+"""Orders a client's writes after its abandoned commits of the same keys (docs/design/txn.md#attempts).
 
 A commit goes on after its caller has given up, and may retry with new timestamps. So a transaction waits for it before
 it locks one of its keys, reads one in order to change it, or commits one.

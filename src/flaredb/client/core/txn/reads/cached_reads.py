@@ -1,4 +1,4 @@
-"""Gets that go through a transaction's cache, and requests that fill it ahead of a read (ADR 53).
+"""Gets that go through a transaction's cache, and requests that fill it ahead of a read (docs/design/txn.md).
 
 What is fetched ahead is no read of the transaction, so a wrong forecast costs time, but causes no conflict.
 """

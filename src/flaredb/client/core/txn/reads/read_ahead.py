@@ -1,4 +1,4 @@
-"""Fetches the rows in front of a long scan, from several regions at once (ADR 98).
+"""Fetches the rows in front of a long scan, from several regions at once (docs/design/clients.md#scans).
 
 What a range holds at a timestamp never changes, so these rows stay right through splits and merges. They count as read
 only when the scan takes them. A range with a lock or an error is left to the scan's own requests.

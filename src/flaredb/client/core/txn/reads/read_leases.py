@@ -1,4 +1,4 @@
-"""Leases on keys that many calls depend on, and that rarely change, such as a table's definition (ADR 93).
+"""Leases on keys that many calls depend on, and that rarely change, such as a table's definition.
 
 While a lease holds, reads of its key need no request, and a commit need not check it. A client learns of a lease only
 from a get of the key, whoever has taken it. It takes the next one for all clients if that response offers it.
@@ -31,7 +31,7 @@ divided by time, over a window that ends after WINDOW_MS or WINDOW_USES.
 The last row is refresh-ahead, as in a cache. It applies from USES_PER_S_MIN on to commits that the lease spares a
 whole phase, because they have nothing else to check.
 
-No measurement is on record for the window or the range of the jitter.
+No measurement is on record for the window or the range of the jitter. See docs/design/tables.md#read-leases.
 """
 
 from __future__ import annotations

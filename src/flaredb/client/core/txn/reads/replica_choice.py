@@ -1,4 +1,4 @@
-"""Chooses the replica for a read, by the times that a client has measured of each store (ADR 118).
+"""Chooses the replica for a read, by the times that a client has measured of each store (docs/design/leaders.md).
 
 A follower asks its leader, so it never responds sooner than that one, however busy that is. It can only shorten the
 leader's queue. So the choice is a latency window over moving averages, as in MongoDB's drivers, which opens with the

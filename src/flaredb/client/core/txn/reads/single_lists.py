@@ -1,4 +1,4 @@
-"""Reads a list and its rows without a timestamp, from however many regions (ADR 111).
+"""Reads a list and its rows without a timestamp, from however many regions (docs/design/tables.md#pages).
 
 The first request fixes the moment of the read, and its response has the **limit**: a timestamp that PD had issued by
 then. Further requests, one for each store, ask for what that response lacks. A store refuses them if it meets a lock,

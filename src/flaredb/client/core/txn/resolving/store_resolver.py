@@ -1,6 +1,6 @@
 """A store's lock resolver: what it does as a client of its own cluster, for requests that concern several regions.
 
-It finishes the locks that a request is in doubt about, and destroys ranges (ADR 47).
+It finishes the locks that a request is in doubt about, and destroys ranges (docs/design/txn.md#outcomes).
 """
 
 from __future__ import annotations

@@ -1,1 +1,4 @@
-"""What all transactions of a client share: TxnCore, and its parts, each of which has one owner (ADR 52)."""
+"""What all transactions of a client share: TxnCore, and its parts, each of which has one owner.
+
+See docs/design/cores.md#owners.
+"""

@@ -1,4 +1,7 @@
-"""Reports the conflicts and waits that no store has seen, such as those between transactions of one client (ADR 44)."""
+"""Reports the conflicts and waits that no store has seen, such as those between transactions of one client.
+
+See docs/design/deploy.md#traces.
+"""
 
 from __future__ import annotations
 

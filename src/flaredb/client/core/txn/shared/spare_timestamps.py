@@ -1,9 +1,10 @@
-"""Timestamps that a busy client has taken in advance, to identify conditional writes that have read nothing (ADR 87).
+"""Timestamps that a busy client has taken in advance, to identify conditional writes that have read nothing.
 
 They are unique, but order nothing: the leader takes the timestamp that does.
 
 A copy of the process has the same ones. A fork knows itself by its process id. A copy that was resumed from a snapshot
 may know nothing, not even that time has passed. But PD's timestamps show that time, and it then gives up its batch.
+See docs/design/txn.md#spare-timestamps.
 """
 
 from __future__ import annotations

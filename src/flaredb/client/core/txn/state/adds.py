@@ -1,6 +1,7 @@
-"""Adds to counters, which a transaction keeps as amounts until its commit (ADR 87). commit/sums.py makes them sums.
+"""Adds to counters, which a transaction keeps as amounts until its commit. commit/sums.py makes them sums.
 
 A later write of the key takes the place of its add. Reads of the key put the amount on top of what they find.
+See docs/design/txn.md#adds.
 """
 
 from __future__ import annotations

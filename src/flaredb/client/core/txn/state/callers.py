@@ -1,4 +1,4 @@
-"""What a plan must know of a synchronous caller that a signal handler can interrupt (ADR 80)."""
+"""What a plan must know of a synchronous caller that a signal handler can interrupt (docs/design/txn.md#attempts)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a transaction has fetched of its snapshot (ADR 53).
+"""What a transaction has fetched of its snapshot (docs/design/txn.md#validation).
 
 A snapshot never changes, so nothing here is ever invalidated. The cache stands in for the stores and for nothing else:
 own writes, locked values and the record of what was read all lie above it.

@@ -1,4 +1,7 @@
-"""What a serializable transaction has read, in a form that its commit can compare with a second read (ADR 53)."""
+"""What a serializable transaction has read, in a form that its commit can compare with a second read.
+
+See docs/design/txn.md#validation.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The console's data browser (ADR 42)."""
+"""The console's data browser (docs/design/deploy.md#console)."""
