@@ -117,7 +117,7 @@ class _Search:
         self.is_idle = False
         """It has waited, or the claim before it has."""
         self.ts, self.seen_s = 0, now_s()
-        """The last timestamp that it has seen, and when."""
+        """The timestamp by which it tells the time, and when it saw that."""
         self.ahead: set[bytes] = set()
         self.end = b""
         """It knows the places before this one: ``ahead`` has those that it has yet to try."""
@@ -128,7 +128,7 @@ class _Search:
             self.ahead.discard(place)
         elif place < self.end:
             self.ahead.add(place)
-        if ts > self.ts:
+        if ts > self.ts + (now_s() - self.seen_s) * SECOND:  # most changes are old when its turn comes
             self.ts, self.seen_s = ts, now_s()
 
     @property
