@@ -244,6 +244,14 @@ def test_a_stall_does_not_use_up_a_deadline(db, clock, way, writes):
     assert other.stats()[:3] == (0, 0, 1)
 
 
+def test_a_long_stall_does_not_lengthen_a_deadline(db, clock):
+    backlog(db, 1)
+    stall(db, clock, 600)
+    assert Queue(db, b"q/", deadline=4).claim(0).tries == 1
+    clock.now += 5
+    assert Queue(db, b"q/").stats()[:3] == (1, 0, 0)
+
+
 def test_a_stalled_claim_does_not_return_a_job_that_another_worker_has_taken(db, clock):
     def overtake(command):
         answer = db.store._txns.answer(command)
