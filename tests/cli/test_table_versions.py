@@ -121,6 +121,8 @@ def test_commands_read_copy_and_roll_back_the_rows_that_a_build_has_saved(rig, d
     rig.done("export", str(tmp_path / "all.jsonl"))
     rig.done("import", str(tmp_path / "all.jsonl"), "--into-prefix", "copy/")
     assert list(in_cents(db.view("copy/"), INDEXES).index("price").scan()) == ITEMS
+    in_cents(db.view("copy/")).delete_many(["new", "old"])
+    assert [key for key, value in db.scan(prefix=b"copy/") if b'"old"' in value] == []
     done("import", "items", tmp_path / name)
     assert (list(in_cents(db).scan()), "300" in done("get", "items", "old")) == (ITEMS, True)
     in_cents(db).delete("new")

@@ -151,6 +151,30 @@ def test_an_original_goes_with_its_row():
         assert left == [8, 6, 4, 0]
 
 
+def test_emptying_removes_the_originals_of_rows_that_the_last_release_has_deleted(db, old):
+    (new := accounts(db, 2)).build_indexes()
+    for prefix in (ROWS, pack(("table", "accounts", "index"))):
+        db.delete_range(prefix=prefix)
+    assert (new.delete_range(everything=True), db.count(prefix=ORIGINALS)) == (0, 0)
+
+
+def test_a_rewrite_is_not_undone_whatever_its_name(db, old):
+    accounts(db, 2).rewrite("build_indexes", lambda each: replace(each, balance=1))
+    with pytest.raises(TableError, match="is saved with version 2"):
+        old.roll_back(1)
+
+
+def test_a_version_that_the_table_has_skipped_gets_no_index_of_other_values(db):
+    upgrades = {2: {"price": lambda row: row["price"] * 100}, 3: {"price": lambda row: row["price"] / 100}}
+    items = partial(db.table, "items", Euros, key="id", indexes={"price": "price"})
+    first, second, third = items(), items(version=2, upgrades={2: upgrades[2]}), items(version=3, upgrades=upgrades)
+    first.put(Euros(1, "a", 1))
+    third.build_indexes()
+    third.roll_back(2)
+    second.build_indexes()
+    assert list(second.index("price").scan(100)) == [Euros(1, "a", 100)]
+
+
 @pytest.mark.parametrize("goes_back", [True, False])
 def test_either_release_can_go_on_wherever_a_rollback_dies(goes_back, monkeypatch):
     monkeypatch.setattr(sync_jobs, "BUILD_ROWS", 2)

@@ -6,7 +6,16 @@ import msgspec
 from msgspec.structs import replace
 
 from flaredb.client.core.errors import ConflictError, TableError
-from flaredb.client.tables.stored import Definition, Job, Layout, StoredIndex, shown_key, span, version_of
+from flaredb.client.tables.stored import (
+    Definition,
+    Job,
+    Layout,
+    StoredIndex,
+    StoredUpgrade,
+    shown_key,
+    span,
+    version_of,
+)
 from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.tuples import unpack
 
@@ -47,10 +56,11 @@ async def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
     txn.join().require_none(*span(layout.rows), lambda row: is_empty or version_of(row) > version)
     if saved is not None and (earlier := layout.parse(saved)).id == stored.id:
         indexes = [_restored(index, stored, txn.start_ts, is_empty) for index in earlier.indexes]
-    else:  # A build saves all rows, so a complete index that has earlier rows holds for them as they are.
+    else:  # A complete index holds for this version too, unless a later upgrade may have changed its fields.
         upgrades = tuple(each for each in stored.upgrades if each.version <= version)
         earlier = Definition(min(version, 2), stored.key, (), version, stored.id, upgrades=upgrades)
-        indexes = [index for index in stored.indexes if index.ready and not is_empty]
+        later = [each for each in stored.upgrades if each.version > version]
+        indexes = [index for index in stored.indexes if index.ready and not is_empty and not _may_change(later, index)]
     await store_definition(txn, layout, stored, replace(earlier, indexes=tuple(indexes)))
     await txn.delete_many(layout.below("earlier", number) for number in range(version, stored.version))
     if version == 1:  # programs before 0.12 delete a row without its original
@@ -66,6 +76,10 @@ def saved_too_late(layout: Layout, version: int, key: bytes, row: bytes) -> Tabl
         f"table {layout.name!r} cannot go back to version {version}: row {shown_key(key)} "
         f"is saved with version {version_of(row)}. Delete such rows, or undo the change by a further upgrade"
     )
+
+
+def _may_change(upgrades: list[StoredUpgrade], index: StoredIndex) -> bool:
+    return any(u.whole or c.derived or c.name in (*u.sets, *u.removes) for u in upgrades for c in index.columns)
 
 
 def _restored(index: StoredIndex, stored: Definition, now: int, is_empty: bool) -> StoredIndex:

@@ -95,7 +95,7 @@ class RangeDeletes(Query[R]):
     def _empty(self, txn: Transaction, deletion: Deletion) -> None:
         layout = self._declared.layout
         deletion.rows = txn.count(*span(layout.rows))
-        for stem in (layout.rows, layout.below("index"), layout.originals) if deletion.rows else ():
+        for stem in (layout.rows, layout.below("index"), layout.originals) if deletion.rows else (layout.originals,):
             txn.delete_range(*span(stem))
 
     def _delete_in_batches(

@@ -17,7 +17,9 @@ from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import JSON, Column, Definition, Field, Layout, Row, described, values_of, version_of
 from flaredb.tuples import Key, unpack
 
-_PLACE = re.compile(rb"\x02table\x00(\x02(?:[^\x00]|\x00\xff)++\x00)\x02(definition|row|index|build|drop)\x00(?!\xff)")
+_PLACE = re.compile(
+    rb"\x02table\x00(\x02(?:[^\x00]|\x00\xff)++\x00)\x02(definition|row|original|index|build|drop)\x00(?!\xff)"
+)
 
 VersionedRow = tuple[int, Row]
 
@@ -116,7 +118,7 @@ class StoredRows(Rows[VersionedRow]):
 
 
 def place_of(key: bytes) -> tuple[Layout | None, str]:
-    """The table in which a key would be a "definition", "row", "index", "build" or "drop", and which of these.
+    """The table in which a key would be a "definition", "row", "original", "index", "build" or "drop", and which.
 
     Without a stored definition, such a key is the application's own.
     """
