@@ -11,7 +11,7 @@ from flaredb.server.pd.console.browse.table_page import TablePage
 from flaredb.testing import MemoryDatabase
 from tests.cli.rig import run
 from tests.cli.test_table import done, load
-from tests.client.tables.test_nested import INDEXES, LAYOUT, Address, ids, people
+from tests.client.tables.test_nested import AWARE, INDEXES, LAYOUT, NAIVE, STAYS, Address, Guest, Stay, ids, people
 
 Person = make_dataclass("Person", [("id", int), ("address", Address | None, None), ("more", dict | None, None)])
 
@@ -66,6 +66,16 @@ def test_an_import_with_a_nested_value_of_another_type_writes_nothing(rig, table
     ]
     ran = load(rig, "\n".join(lines), name="people")
     assert (ran.code, "does not fit the field address.country: str" in ran.err, table.count()) == (1, True, 1)
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_commands_refuse_the_other_kind_of_nested_datetime(rig, db, is_stored):
+    (table := people(db, Guest, STAYS)).build_indexes()
+    aware, naive = (json.dumps({"id": n, "address": [{"at": f"{at}"}]}) + "\n" for n, at in enumerate((AWARE, NAIVE)))
+    table.put_many([Guest(0, [Stay(AWARE)])] * is_stored)
+    ran = load(rig, aware * (not is_stored) + naive, name="people")
+    assert (ran.code, "has no time zone" in ran.err, table.count()) == (1, True, is_stored)
+    assert load(rig, aware, name="people").code == 0
 
 
 def test_the_console_looks_up_nested_values(db, table):

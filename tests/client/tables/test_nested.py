@@ -14,8 +14,10 @@ import pydantic
 import pytest
 
 from flaredb import Each, Unique
+from flaredb.client.tables import sync_admission
 from flaredb.client.tables.stored import Layout
 from flaredb.errors import CodecError, IndexNotReadyError, TableError, UniqueError
+from tests.client.tables.test_changes import one_batch
 from tests.client.tables.test_deployments import beside_the_last_release
 
 LAYOUT = Layout(b"", "people")
@@ -145,6 +147,20 @@ def test_each_leads_through_lists(db):
     assert table.check()
 
 
+@pytest.mark.parametrize(("annotation", "line"), [(list[list[Line]], Line), (Any, dict)])
+def test_each_leads_through_lists_within_lists(db, annotation, line):
+    kind = person_with(annotation)
+    table = people(db, kind, {"sku": Each("address.sku"), "part": Each("address.parts")})
+    table.put(kind(1, [[line(sku="a", parts=[1])], [], [line(sku="b", parts=[2, 3])]]))
+    assert (ids(table, "sku", "b"), ids(table, "part", 3), table.check().entries) == ([1], [1], {"sku": 2, "part": 3})
+
+
+def test_each_takes_the_items_of_lists_within_the_last_field(db):
+    table = people(db, kind := person_with(dict[str, list[list[int]]]), {"cell": Each("address.grid")})
+    table.put(kind(1, {"grid": [[1], [2, 3]]}))
+    assert ids(table, "cell", 3) == [1]
+
+
 def test_values_without_a_type_sort_as_text_numbers_and_booleans(db):
     kind = person_with(dict)
     table = people(db, kind, {"v": Unique("address.a.v")})
@@ -165,8 +181,40 @@ def test_nested_values_have_their_types(db):
     assert (ids(table, "at"), ids(table, "price", start=Decimal("9.5"))) == ([10, 9], [10])
     with pytest.raises(TypeError, match=r"aware datetimes in the field address\.home\.at"):
         ids(table, "at", start=datetime(2026, 1, 1))
-    table.put(kind(1, {"home": stay(datetime(2026, 1, 1), Decimal(1))}))
-    assert "address.home.at has naive datetimes" in table.check().problems[0]
+
+
+Stay = make_dataclass("Stay", [("at", datetime | None)])
+Guest = person_with(list[Stay])
+STAYS = {"at": Each("address.at")}
+NAIVE, AWARE = datetime(2026, 1, 1), datetime(2026, 1, 1, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(("first", "other"), [(NAIVE, AWARE), (AWARE, NAIVE)])
+@pytest.mark.parametrize("rows_without", [0, 6])
+def test_an_indexed_field_has_one_kind_of_datetime(db, first, other, rows_without, monkeypatch):
+    monkeypatch.setattr(sync_admission, "COMPARED_ROWS_MAX", 3)
+    table = people(db, Guest, STAYS)
+    with pytest.raises(CodecError, match="two kinds"):
+        table.put(Guest(0, [Stay(first), Stay(other)]))
+    table.put_many(Guest(n, [Stay(None)]) for n in range(rows_without))
+    for key in range(10, 16):
+        table.insert(Guest(key, [Stay(first)]))
+    for writer in (table, people(db, Guest, {})):
+        with pytest.raises(CodecError, match=r"has a datetime in address\.at"):
+            writer.insert(Guest(20, [Stay(other)]))
+    assert (table.index("at").count(start=first), table.check().problems) == (6, [])
+
+    upgrades = {2: {"address": lambda row: [{"at": other} for _ in row["address"]]}}
+    (new := people(db, Guest, {}, version=2, upgrades=upgrades)).build_indexes()
+    new.put(Guest(20, [Stay(other)]))
+
+
+def test_rows_with_both_kinds_from_before_the_index_can_be_corrected(db):
+    people(db, Guest, {}).put_many(Guest(n, [Stay(at)]) for n, at in enumerate([AWARE, NAIVE, AWARE]))
+    (table := people(db, Guest, STAYS)).build_indexes()
+    assert "address.at has naive datetimes" in table.check().problems[0]
+    table.put(Guest(1, [Stay(AWARE)]))
+    assert ids(table, "at", start=AWARE) == [0, 1, 2]
 
 
 class Card(msgspec.Struct, tag=True):
@@ -237,15 +285,23 @@ def test_a_query_uses_the_serializer_of_a_nested_field(db):
     assert ids(table, "code", b"ab") == [1]
 
 
-def test_a_serializer_that_hides_the_field_is_refused(db):
-    text = Annotated[
-        AddressModel,
-        pydantic.PlainSerializer(lambda address: address.country),
-        pydantic.BeforeValidator(lambda v: {"country": v} if isinstance(v, str) else v),
-    ]
+AsText = Annotated[
+    AddressModel,
+    pydantic.PlainSerializer(lambda address: address.country),
+    pydantic.BeforeValidator(lambda v: {"country": v} if isinstance(v, str) else v),
+]
+
+
+@pytest.mark.parametrize(("text", "given"), [(AsText, "DE"), (pydantic.Json[dict[str, str]], '{"country": "DE"}')])
+def test_a_serializer_that_hides_the_field_is_refused(db, text, given):
     kind = pydantic.create_model("Person", id=int, address=text)
+    table, record = people(db, kind, COUNTRY), kind(id=1, address=given)
     with pytest.raises(CodecError, match="another value than a query"):
-        people(db, kind, COUNTRY).put(kind(id=1, address="DE"))
+        table.put(record)
+    people(db, kind, {}).put(record)
+    assert "another value than a query" in table.check_upgrade().problems[0]
+    with pytest.raises(CodecError, match=r"dropped again: row \(1\).* another value than a query"):
+        table.build_indexes()
 
 
 @pytest.mark.parametrize(("kind", "name"), [(PersonStruct, "home.address"), (PersonModel, "address")])
@@ -306,14 +362,23 @@ def test_an_index_follows_a_changed_default(db, version, is_built_later):
     assert (ids(table, "country", "US"), ids(table, "country", "FR"), table.check().problems) == ([1], [2, 3, 4], [])
 
 
-def test_a_row_loses_the_entry_that_it_has_whatever_it_is_read_as(db):
+@pytest.mark.parametrize("saved_by", ["rewrite", "build", "update during its own build"])
+def test_a_row_loses_the_entry_that_it_has_whatever_it_is_read_as(db, saved_by):
     loose = person_with(dict[str, str])
-    people(db, loose, COUNTRY).put(loose(1, {}))
+    if "during" in saved_by:
+        people(db, loose, {}).put_many([loose(1, {}), loose(2, {"country": "DE"})])
+        one_batch(people(db, loose, COUNTRY).build_indexes, batch=1)
+    else:
+        people(db, loose, COUNTRY).put(loose(1, {}))
     for key, default in ((2, "US"), (3, "FR")):
         kind, address = omitting(default)
         (table := people(db, kind, COUNTRY)).put(kind(key, address()))
-    assert "is read with {'address.country': 'US'}" in table.check().problems[0]
-    table.rewrite("save", lambda person: person)
+    if "during" in saved_by:
+        table.update(1, lambda person: person)
+        table.build_indexes()
+    else:
+        assert "is read with {'address.country': 'US'}" in table.check().problems[0]
+        table.rewrite("save") if saved_by == "rewrite" else people(db, kind, {"other": "id"}).build_indexes()
     assert (ids(table, "country", "US"), table.index("country").count(), table.check().problems) == ([1, 2], 3, [])
 
 

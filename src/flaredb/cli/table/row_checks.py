@@ -14,11 +14,15 @@ from flaredb.cli.kv.calls import Call
 from flaredb.cli.table.cells import JSON, other_zone
 from flaredb.cli.table.spelling import Spelling
 from flaredb.client.core.errors import CodecError
-from flaredb.client.tables.stored import Field, Row, span, zone_of
+from flaredb.client.tables.fields import texts_in, zones_in
+from flaredb.client.tables.stored import Column, Field, Row, span, zone_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
 SAMPLE_ROWS = 100
 """So many stored rows tell whether the times of a field have a zone, or as many as it takes to find one."""
+
+_WITHOUT_OPTIONS = Spelling(".", has_options=False)
+"""--zone does not reach into nested values."""
 
 _NO_DETAILS = "what the table's class requires, if it has one: that is unknown until a program calls build_indexes()"
 
@@ -31,7 +35,8 @@ class RowChecks:
         self._call = call
         self._table = table
         self._fields = fields_of(table.stored)
-        self._times = [field for field in self._fields.values() if field.type == "datetime"]
+        self._times: list[Field | Column] = [field for field in self._fields.values() if field.type == "datetime"]
+        self._times += table.stored.nested_times
         self._derived = {column.name for index in table.indexes.values() for column in index.columns if column.derived}
         self._doubtful = {name: field for name, field in self._fields.items() if self._doubt(field, [None])}
         """The fields of which some value cannot be verified: no value raises more doubts than a list with null."""
@@ -52,13 +57,14 @@ class RowChecks:
         if not stored.detailed:
             self._unverified.setdefault(_NO_DETAILS, set())
         for field in self._times:
-            for text in _texts(row.get(field.name)):
+            for text in texts_in([row], field):
                 if (zone := zone_of(text)) != field.zone and not await self._may_have(field, zone):
                     if field.name in unchecked:
                         self._unverified["whether the application expects a time zone in {}"].add(field.name)
                         continue
-                    reason = other_zone(field.name, zone == "aware", self._spelling)
-                    raise BadLine(line, f'"{text:.60}" {reason}', field.name)
+                    spelling = self._spelling if isinstance(field, Field) else _WITHOUT_OPTIONS
+                    reason = other_zone(field.name, zone == "aware", spelling)
+                    raise BadLine(line, f'"{text:.60}" {reason}', field.label)
         for name in unchecked:
             if name not in row and name in self._fields and self._fields[name].required:
                 self._unverified["whether the class reads rows that lack {}"].add(name)
@@ -84,29 +90,25 @@ class RowChecks:
             return "whether the items of {} may be null"
         return ""
 
-    async def _may_have(self, field: Field, zone: str) -> bool:
+    async def _may_have(self, field: Field | Column, zone: str) -> bool:
         """Whether times of this kind fit a field for which the definition does not say so."""
-        if field.name not in self._stored_zones:
-            self._stored_zones[field.name] = await self._sample(field)
-        found = self._stored_zones[field.name]
+        if field.label not in self._stored_zones:
+            self._stored_zones[field.label] = await self._sample(field)
+        found = self._stored_zones[field.label]
         if not found and not field.zone:
-            self._unverified["whether the application expects a time zone in {}"].add(field.name)
-            return True
+            self._unverified["whether the application expects a time zone in {}"].add(field.label)
+            found.add(zone)
         is_key = any(column.name == field.name for column in self._table.key)
         return len(found) > 1 if field.zone and not is_key else zone in found
 
-    async def _sample(self, field: Field) -> set[str]:
+    async def _sample(self, field: Field | Column) -> set[str]:
         table, found, count = self._table, set[str](), 0
         async with self._call.database.snapshot(timeout=self._call.timeout_s) as moment:
             async for _, data in moment.scan(*span(table.layout.rows)):
                 with suppress(CodecError):
                     version, row = table.decode(None, data)
                     if version == table.stored.version:
-                        found.update(map(zone_of, _texts(row.get(field.name))))
+                        found |= zones_in([row], field)
                 if (count := count + 1) >= SAMPLE_ROWS and (found or field.zone):
                     break
         return found
-
-
-def _texts(value: Any) -> list[str]:
-    return [each for each in (value if isinstance(value, list) else [value]) if isinstance(each, str)]

@@ -14,7 +14,7 @@ from flaredb.client.core.errors import CodecError, IndexNotReadyError
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import zones_in
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, span
+from flaredb.client.tables.stored import Column, Definition, Field, Row, StoredIndex, span
 from flaredb.client.txn.aio_transaction import Transaction
 
 COMPARED_ROWS_MAX = 10_000
@@ -92,17 +92,17 @@ class Admission:
     async def zones(self) -> dict[str, str]:
         """The kinds of datetimes that the definition must record, by field. Errors: CodecError for the other kind."""
         rows = [new for old, new in self._changes.values() if new is not None and new != old]
-        names = self._declared.unknown_zones(self._definition, rows)
-        return {name: zone for name in names if (zone := await self._require_one_zone(name))}
+        fields = self._declared.unknown_zones(self._definition, rows)
+        return {field.label: zone for field in fields if (zone := await self._require_one_zone(field))}
 
-    async def _require_one_zone(self, name: str) -> str:
+    async def _require_one_zone(self, field: Field | Column) -> str:
         """Returns the kind if it must be recorded. That makes open transactions fail, so rows tell it if they can."""
-        recorded = next((field.zone for field in self._definition.fields if field.name == name), "")
+        recorded = self._definition.zone(name := field.label)
         added, found, rows = dict[str, list[bytes]](), Counter[str](), 0
         for key, (old, new) in self._changes.items():
-            before = zones_in([old or {}], name)
+            before = zones_in([old or {}], field)
             found.update(() if recorded else before)
-            for zone in zones_in([new or {}], name) - before:
+            for zone in zones_in([new or {}], field) - before:
                 added.setdefault(zone, []).append(key)
         if not (zone := next((each for each in reversed(added) if each != recorded), "")):
             return ""
@@ -114,7 +114,7 @@ class Admission:
         if other in added:
             raise self._layout.unfit(added[zone][0], why)
         async for _, row in self._other_rows():
-            found.update(zones_in([row], name))
+            found.update(zones_in([row], field))
             rows += 1
             if found[zone] >= ZONE_ROWS:
                 break
@@ -127,7 +127,7 @@ class Admission:
         if found[zone]:
             self._declared.seen_zones[self._definition.id, self._definition.version, name] = zone
         elif self._txn._operations.txn.reads is not None:  # serializable
-            self._require_none(lambda row: other in zones_in([row], name))
+            self._require_none(lambda row: other in zones_in([row], field))
         return ""
 
     def _require_none(self, matches: Callable[[Row], bool]) -> None:

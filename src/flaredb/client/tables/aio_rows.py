@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Generic, TypeVar
 
 import msgspec
-from msgspec.structs import replace
 
 from flaredb.client.core.errors import (
     CodecError,
@@ -264,9 +263,7 @@ class Rows(Generic[R]):
         zones = {} if self.converts else await admission.zones()
         is_written = self.definition is not self._saved or self._txn.join().has_written(self._layout.definition)
         new = declared.with_fields(self.definition, changed, is_written or bool(zones))
-        if zones:
-            new = replace(new, fields=tuple(replace(f, zone=zones.get(f.name, f.zone)) for f in new.fields))
-        self.definition = new
+        self.definition = new.with_zones(zones) if zones else new
         self.note_derived(changed[0])
         self._has_admitted = True
 
@@ -281,11 +278,11 @@ class Rows(Generic[R]):
         Errors: UniqueError; CodecError for a row that does not fit an index; those of the transaction's writes.
         """
         await self._admit(built is not None)
-        layout, indexes = self._layout, self.definition.indexes
+        layout, indexes, unindexed = self._layout, self.definition.indexes, unindexed_defaults(self.definition)
         if built is not None:  # the build may have changed its fields, which complete indexes can have too
-            names = {column.name for column in built.columns}
+            names = {column.name for column in built.columns} | unindexed.keys()
             indexes = (built, *(each for each in indexes if each.ready and any(c.name in names for c in each.columns)))
-        defaults, unindexed = defaults_of(indexes), unindexed_defaults(self.definition)
+        defaults = defaults_of(indexes)
         puts: defaultdict[Any, dict[bytes, bytes]] = defaultdict(dict)
         deletes: set[bytes] = set()
         released: set[tuple[bytes, bytes]] = set()
@@ -325,7 +322,7 @@ class Rows(Generic[R]):
                 is_left_out, taken_bytes = change.version is not None and not index.ready, room.taken_bytes
                 new = set() if row is None or is_left_out else set(layout.entries(index, key, row, room))
                 before = change.old
-                if index.is_nested and index.ready and before and change.data:  # without the defaults of a read
+                if index.is_nested and before and change.data:  # without the defaults of a read
                     before = layout.row(key, change.data)
                 old = set(layout.entries_if_any(index, key, before, None if index.ready else Room(room.limit_bytes)))
                 added = new - old if index.ready and keeps_expiry and not change.repairs else new

@@ -399,13 +399,11 @@ class Declaration(Generic[R]):
         self._complete = definition
         return definition
 
-    def unknown_zones(self, definition: Definition, rows: Sequence[Row]) -> list[str]:
+    def unknown_zones(self, definition: Definition, rows: Sequence[Row]) -> list[Field | Column]:
         """The fields in which these rows have a kind of datetime that the table is not known to have."""
-        if not (names := [field.name for field in self.fields if field.type == "datetime"]):
-            return []
-        recorded = {field.name: field.zone for field in definition.fields}
-        known = (recorded.get(name) or self.seen_zones.get((definition.id, definition.version, name)) for name in names)
-        return [name for name, zone in zip(names, known, strict=True) if zones_in(rows, name) - {zone}]
+        times: list[Field | Column] = [*(f for f in self.fields if f.type == "datetime"), *definition.nested_times]
+        seen, table = self.seen_zones, (definition.id, definition.version)
+        return [f for f in times if zones_in(rows, f) - {definition.zone(f.label) or seen.get((*table, f.label))}]
 
     def newly_derived(self, definition: Definition, row: Row) -> set[str]:
         """The indexed fields that the class computes, unknown to the definition. ``row``: one of the class."""
@@ -498,6 +496,14 @@ class Declaration(Generic[R]):
             which = f"row ({key:.200}) of " * isinstance(record, self.records.kind)
             error.args = (f"{which}table {self.layout.name!r}: {error}",)
             raise
+
+    def check_nested(self, key: bytes, row: Row) -> None:
+        """Errors: CodecError if a serializer hides a nested field of a declared index in a stored row."""
+        try:
+            for nested in self._serialized:
+                nested.check(self.records._read_row(row), row)
+        except CodecError as error:
+            raise self.layout.unfit(key, f"does not fit an index: {error}") from None
 
     def completed(self, key: bytes, row: Row, defaults: Row) -> Row:
         """A row with those of the defaults that it needs. Errors: CodecError."""

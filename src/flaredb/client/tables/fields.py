@@ -84,7 +84,7 @@ def observed_fields(records: RecordType[Any], rows: Sequence[Row]) -> tuple[Fiel
         sample = rows[0] if rows else records.seen(sample_row(field for field in fields if field.required))
 
     def observed(field: Field) -> Field:
-        if field.type == "datetime" and not field.zone and len(zones := zones_in(rows, field.name)) == 1:
+        if field.type == "datetime" and not field.zone and len(zones := zones_in(rows, field)) == 1:
             field = replace(field, zone=zones.pop())
         if sample and field.validated and field.type != "json" and field.name in sample:
             column = Column(field.name, field.type, field.each, field.default)
@@ -94,11 +94,21 @@ def observed_fields(records: RecordType[Any], rows: Sequence[Row]) -> tuple[Fiel
     return tuple(map(observed, fields))
 
 
-def zones_in(rows: Sequence[Row], name: str) -> set[str]:
+def zones_in(rows: Sequence[Row], field: Field | Column) -> set[str]:
     """The kinds of the datetimes in a field, which may be a list."""
-    values = [row.get(name) for row in rows]
-    texts = [text for each in values for text in (each if type(each) is list else (each,)) if type(text) is str]
-    return set(map(zone_of, texts))
+    return set(map(zone_of, texts_in(rows, field)))
+
+
+def texts_in(rows: Sequence[Row], field: Field | Column) -> list[str]:
+    """The values and items in a field that are text."""
+    if isinstance(field, Column) and field.path:
+        values = []
+        for row in rows:
+            with suppress(TypeError):  # the index reports that
+                values.append(field.value(row))
+    else:
+        values = [row.get(field.name) for row in rows]
+    return [text for each in values for text in (each if type(each) is list else (each,)) if type(text) is str]
 
 
 def given_up(definition: Definition, own: tuple[Field, ...]) -> list[str]:

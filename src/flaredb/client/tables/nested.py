@@ -13,9 +13,9 @@ from flaredb.client.tables.defaults import _differ, _own_defaults, is_stored
 from flaredb.client.tables.fields import other_names
 from flaredb.client.tables.filling import is_tag, steps_of
 from flaredb.client.tables.records import _SAMPLES, RecordType, _alternatives, record_type, suggestion
-from flaredb.client.tables.stored import JSON, Column, Defaults, Definition, Row, Step, StoredIndex
+from flaredb.client.tables.stored import JSON, Column, Defaults, Definition, Row, Step, StoredIndex, flattened
 from flaredb.values.aliases import unwrapped
-from flaredb.values.models import is_model
+from flaredb.values.models import is_model, model_of
 
 
 class _Place(NamedTuple):
@@ -63,6 +63,7 @@ class NestedField:
             writer = record_type(kind) if kind is not None and is_model(kind) else writer
             self.has_hooks |= hasattr(kind, "__post_init__") or is_model(kind)
             self.has_serializers |= writer._has_serializers
+            self.has_serializers |= is_model(kind) and "json" in model_of(kind)._in_schema("type")  # stored as text
             fields = list(_fields(info, writer, name))
             known += [attribute for attribute, _, _ in fields]
             found = [each for each in fields if name and name == (each[1].name if is_stored_name else each[0])]
@@ -101,8 +102,8 @@ class NestedField:
         """Errors: CodecError unless a query for the record's own values would find its row."""
         values = [record]
         for name in self._names:
-            values = [unwrapped(v.get(name) if isinstance(v, Mapping) else getattr(v, name, None)) for v in values]
-            values = [one for v in values for one in (v if isinstance(v, list | tuple | set | frozenset) else (v,))]
+            found = (v.get(name) if isinstance(v, Mapping) else getattr(v, name, None) for v in values)
+            values = flattened(map(unwrapped, found))
         with suppress(TypeError):
             if {*self.column.parts(row)} - {None} == {*map(self.part, values)} - {None}:
                 return

@@ -6,7 +6,7 @@ Entries follow from a row's JSON and the stored definition alone, so any program
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
@@ -61,6 +61,7 @@ TYPES: dict[str, type] = {kind.__name__.lower(): kind for kind in (str, int, flo
 _OWN_PARTS = {"str": str, "int": int, "bool": bool}
 """A value of these types is the same in a row and in a key."""
 
+_COLLECTIONS = list, tuple, set, frozenset
 _NONE = pack_part(None)
 _VERSION = re.compile(rb"\[\s*(\d{1,20})\s*,")
 _UNVERSIONED = msgspec.json.Decoder(dict)
@@ -107,6 +108,9 @@ class Column(Struct, frozen=True, omit_defaults=True):
     path: tuple[Step, ...] = ()
     """Of a nested value, from the row's field ``name`` on. ``type`` and ``each`` then describe that value."""
 
+    zone: str = ""
+    """Of a nested value, as ``Field.zone``."""
+
     def __str__(self) -> str:
         names = (f'"{step.name}"' if "." in step.name else step.name for step in self.path or (self,))
         return f"{'each ' * self.each}{'.'.join(names)}: {self.type}"
@@ -147,10 +151,9 @@ class Column(Struct, frozen=True, omit_defaults=True):
         """What a row has in the field. With ``each``, the lists on a path become one. Errors: TypeError."""
         value: Any = row
         for step in self.path or (Step(self.name),):
+            value = [*map(step.value_in, value)] if self.each and type(value) is list else step.value_in(value)
             if self.each and type(value) is list:
-                value = [one for each in map(step.value_in, value) for one in (each if type(each) is list else (each,))]
-            else:
-                value = step.value_in(value)
+                value = flattened(value)
         return value
 
     def parts(self, row: Row) -> list[Any]:
@@ -226,6 +229,11 @@ class Field(Struct, frozen=True, omit_defaults=True):
 
     retired: bool = False
     """It is required, but a class has written without it, and had no new field in its place."""
+
+    @property
+    def label(self) -> str:
+        """As ``Column.label``."""
+        return self.name
 
     @property
     def first_defaults(self) -> dict[str, Any]:
@@ -326,14 +334,27 @@ class Definition(Struct, frozen=True, omit_defaults=True):
                 return index
         return None
 
+    @property
+    def nested_times(self) -> list[Column]:
+        """The columns of nested datetimes."""
+        return [c for index in self.indexes for c in index.columns if c.path and c.type == "datetime"]
+
+    def zone(self, label: str) -> str:
+        """The recorded kind of the datetimes in a field or a nested column, or ""."""
+        zones = [field.zone for field in self.fields if field.name == label]
+        return max(zones or [column.zone for column in self.nested_times if column.label == label], default="")
+
     def with_derived(self, names: set[str]) -> Definition:
         """The definition in which the columns with these labels are derived."""
+        return self._with_columns(lambda c: replace(c, default=UNSET, derived=True) if c.label in names else c)
 
-        def marked(column: Column) -> Column:
-            return replace(column, default=UNSET, derived=True) if column.label in names else column
+    def with_zones(self, zones: dict[str, str]) -> Definition:
+        """The definition that records these kinds of datetimes, by the labels of fields and nested columns."""
+        new = replace(self, fields=tuple(replace(f, zone=zones.get(f.name, f.zone)) for f in self.fields))
+        return new._with_columns(lambda c: replace(c, zone=zones.get(c.label, c.zone)) if c.path else c)
 
-        indexes = tuple(replace(index, columns=tuple(map(marked, index.columns))) for index in self.indexes)
-        return replace(self, indexes=indexes)
+    def _with_columns(self, change: Callable[[Column], Column]) -> Definition:
+        return replace(self, indexes=tuple(replace(i, columns=tuple(map(change, i.columns))) for i in self.indexes))
 
     def encoded(self) -> bytes:
         """The stored value, in the earliest format that can hold it."""
@@ -521,6 +542,11 @@ def version_of(data: bytes) -> int:
 def has_original(data: bytes) -> bool:
     """True for a stored row that only builds have saved with its version."""
     return data.endswith(b"]" + ORIGINAL_MARK)
+
+
+def flattened(values: Iterable[Any]) -> list[Any]:
+    """With their items in place of collections, at any depth."""
+    return [one for each in values for one in (flattened(each) if isinstance(each, _COLLECTIONS) else (each,))]
 
 
 def zone_of(text: str) -> str:

@@ -78,7 +78,7 @@ class Versions:
             kinds = [(c.name, JSON, False) if c.path else (c.name, c.type, c.each) for c in index.columns]
             if new is None and all(kind in defaults for kind in kinds):
                 columns = tuple(
-                    replace(c, default=c.default if c.path else defaults[kind], derived=False)
+                    replace(c, default=c.default if c.path else defaults[kind], derived=False, zone="")
                     for c, kind in zip(index.columns, kinds, strict=True)
                 )
                 new = replace(index, columns=columns, version=own.id)
