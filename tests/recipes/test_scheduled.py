@@ -197,6 +197,24 @@ def test_a_put_in_a_transaction_stores_the_limit(shop):
     assert use_up(Queue(shop.db, b"q/")) == 7
 
 
+@KINDS
+@pytest.mark.parametrize("call", ["count", "delete_range"])
+def test_storing_the_limit_does_not_disturb_a_transaction_that_covers_the_queue(shop, options, call):
+    Queue(shop.db, b"tenant/q/", tries_max=2).claim(0)
+    with shop.db.transaction(**options) as txn:
+        getattr(txn, call)(prefix=b"tenant/")
+        Queue(shop.db, b"tenant/q/", tries_max=7).put(b"b", txn=txn)
+    assert use_up(Queue(shop.db, b"tenant/q/")) == 7
+
+
+def test_transactions_do_not_conflict_over_the_limit(shop):
+    with shop.db.transaction() as one, shop.db.transaction() as other:
+        for txn in one, other:
+            txn.get(b"user")
+            Queue(shop.db, b"q/", tries_max=7).put(b"a", txn=txn)
+    assert len(Queue(shop.db, b"q/")) == 2
+
+
 def test_the_limit_of_a_new_release_holds_for_the_former_workers_too(rig):
     former = Queue(rig.db, b"q/", tries_max=2)
     former.put(b"a")

@@ -95,6 +95,11 @@ class Participation(Generic[Order]):
         """True if the transaction puts or deletes the key."""
         return key in self._txn.buffer.writes or key in self._txn.buffer.deleted
 
+    def has_covered(self, key: bytes) -> bool:
+        """True if the transaction writes the key, or its commit checks a range that has it."""
+        scanned = (each.passed() for each in (self._txn.reads.ranges if self._txn.reads else ()))
+        return self.has_written(key) or any(low <= key and (not high or key < high) for low, high in scanned)
+
     def expiry_of(self, key: bytes) -> Any:
         """When the value expires that was just read or written, as a ``ttl`` for that very moment; None: never."""
         return expiry_of(self._txn, key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flaredb.client.core.tickets import BegunWork
 from flaredb.client.core.txn.commit.outside_writes import repeatable
+from flaredb.client.txn.aio_transaction import Transaction
 from flaredb.recipes.aio.tasks import Db
 from flaredb.recipes.job_states import versioned, without_version
 
@@ -27,7 +28,21 @@ class TriesLimit:
         """Make the given limit the queue's, once. That is no part of the caller's transaction."""
         if self._is_pending:
             with BegunWork(), repeatable():
-                stored = await self._db.get(self.key)
-                if stored is None or self.of(stored) != self._given:
-                    await self._db.put(self.key, versioned(str(self._given).encode()), idempotent=True)
+                if value := self._in_place_of(await self._db.get(self.key)):
+                    await self._db.put(self.key, value, idempotent=True)
             self._is_pending = False
+
+    def store_with(self, txn: Transaction) -> None:
+        """Store it when this transaction begins to commit."""
+        if self._is_pending:
+            txn.join().add(self, self)
+
+    async def prepare(self, txn: Transaction) -> None:
+        """Transactions that write the key conflict. So only one that an outside write would disturb does that."""
+        if not txn.join().has_covered(self.key):
+            await self.store()
+        elif value := self._in_place_of(await txn.get(self.key)):
+            await txn.put(self.key, value)
+
+    def _in_place_of(self, stored: bytes | None) -> bytes | None:
+        return versioned(str(self._given).encode()) if stored is None or self.of(stored) != self._given else None
