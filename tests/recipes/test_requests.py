@@ -15,7 +15,6 @@ from flaredb.txn.clauses import TAKEN_BYTES_MAX
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.commit.test_conditional_writes import (
     LOST,
-    ONE_READ,
     ONE_WRITE,
     at_next_write,
     open_database,
@@ -309,13 +308,13 @@ def test_counting_is_one_write(db):
     assert requests_of(db, lambda: RateLimiter(db, b"r/", 5, 60).allow("ada")) == ONE_WRITE
 
 
-def test_a_hit_of_a_cache_needs_no_timestamp(db):
+def test_a_hit_of_a_cache_is_one_read(db):
     @Cache(db, b"c/", ttl=60)
     def cached():
         return 7
 
     db.get(b"a")
-    read = 2 * ONE_READ
+    read = ["KvBatchGet", "timestamp"]
     assert [requests_of(db, call) for call in (cached, cached, cached.forget)] == [
         read + 2 * ONE_WRITE,
         read,
@@ -323,8 +322,8 @@ def test_a_hit_of_a_cache_needs_no_timestamp(db):
     ]
 
 
-def test_a_default_costs_a_hit_one_more_get_and_forget_no_search(db):
+def test_a_default_costs_a_hit_no_further_read_and_forget_no_search(db):
     cached = Cache(db, b"c/", ttl=60)(lambda user, site=1: 7)
     cached("ada")
-    assert requests_of(db, lambda: cached("ada")) == 3 * ONE_READ
+    assert requests_of(db, lambda: cached("ada")) == ["KvBatchGet", "timestamp"]
     assert requests_of(db, lambda: cached.forget("ada")) == ONE_WRITE
