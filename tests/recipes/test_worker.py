@@ -57,6 +57,14 @@ def test_it_retries_and_leaves_no_claim_when_it_is_stopped(cluster):
         assert (stats.running, stats.ready + int(db.get(b"balance/ada"))) == (0, 501)
 
 
+@pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGINT])
+def test_it_can_be_stopped_while_it_waits(cluster, ending):
+    with flaredb.open(cluster.url, timeout=HANG_S) as db, worker(cluster, ending):
+        queue = Queue(db, b"payments/", codec="json")
+        queue.put(PAYMENT)
+        assert wait_until(lambda: not len(queue), HANG_S)
+
+
 @pytest.mark.thorough
 def test_a_worker_of_the_last_release_does_exactly_the_jobs_that_are_not_cancelled(cluster, tmp_path):
     with flaredb.open(cluster.url, timeout=HANG_S) as db:
