@@ -423,6 +423,19 @@ def test_an_upgrade_of_the_outer_field_rebuilds_the_index(db, declared):
     assert stored_format(db) == 3
 
 
+@pytest.mark.parametrize(("name", "annotation"), [("number", int), ("code", str)])
+def test_an_upgrade_drops_the_index_of_a_field_that_it_renames_or_retypes(db, name, annotation):
+    old, indexes = person_with(address := make_dataclass("Address", [("code", int, 0)])), {"code": INDEXES["code"]}
+    people(db, old, indexes).put_many(old(n, address(n)) for n in (1, 2))
+    kind = person_with(make_dataclass("Address", [(name, annotation)]))
+    upgrades = {2: {"address": lambda row: {name: annotation(row["address"]["code"])}}}
+    (table := people(db, kind, {}, version=2, upgrades=upgrades)).build_indexes()
+    assert (table.check().entries, stored_format(db)) == ({}, 2)
+    table.roll_back(1)
+    (table := people(db, old, indexes)).build_indexes()
+    assert ids(table, "code", 2) == [2]
+
+
 def test_loads_updates_and_rewrites_maintain_the_index(db):
     table = people(db)
     table.load([{"id": n, "address": {"code": n}} for n in range(5)])

@@ -239,7 +239,10 @@ class Declaration(Generic[R]):
         return self._succeeding(stored, self.versions.overriding(stored, self.new_definition(now)))
 
     def _succeeding(self, stored: Definition, new: Definition) -> Definition:
-        return carried(stored, replace(new, fields=self._with_constants(stored, new.fields)), self.records.kind)
+        """An index that starts anew is dropped if the class no longer has its nested fields."""
+        kept = (i for i in new.indexes if i in stored.indexes or all(self.has_field(c) for c in i.columns if c.path))
+        new = replace(new, indexes=tuple(kept), fields=self._with_constants(stored, new.fields))
+        return carried(stored, new, self.records.kind)
 
     def _with_constants(self, stored: Definition, fields: tuple[Field, ...]) -> tuple[Field, ...]:
         """With the values of constant factories. Only those of added fields are called, as reads of old rows do."""

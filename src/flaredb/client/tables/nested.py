@@ -131,9 +131,10 @@ def _fields(info: inspect.Type, writer: RecordType[Any], key: str) -> Iterator[t
 
 
 def is_known(records: RecordType[Any], column: Column) -> bool:
-    """True if the class has the nested field of a stored column."""
+    """True if the class has the nested field of a stored column, with its type or without any."""
     with suppress(TypeError, ValueError):
-        return bool(NestedField(records, [step.name for step in column.path], column.each, are_stored=True))
+        own = NestedField(records, [step.name for step in column.path], column.each, are_stored=True).column
+        return own.type == column.type or JSON in (own.type, column.type)
     return False
 
 
