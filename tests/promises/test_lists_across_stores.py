@@ -12,6 +12,9 @@ import pytest
 from flaredb.client.core.steps import Wait
 from flaredb.client.core.txn.reads import single_lists
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
+from flaredb.engine.base import BadBlock, TooManyDeleted
+from flaredb.store.reads.executor import ReadExecutor
+from flaredb.store.reads.reach import Reach
 from flaredb.tuples import pack
 from flaredb.txn.commands import MAX_TS, Commit, KvBatchGet, ListEntries, is_single_read
 from flaredb.txn.rows import encode_key
@@ -219,6 +222,28 @@ def test_regions_that_sleep_are_woken_and_then_stay_awake():
             assert (records, bool(stores)) == (expected(model, 1), True)
             assert second < 3 or stores.total() == 3
             await asyncio.sleep(1)
+
+    wide(test)
+
+
+@pytest.mark.parametrize("error", [BadBlock, TooManyDeleted])
+def test_a_region_is_not_blamed_for_what_a_read_meets_in_another(monkeypatch, error):
+    met, join = [], Reach._join
+
+    def meet(reach, *bounds):
+        is_joined = join(reach, *bounds)
+        if reach.joined:
+            met.append(error)
+            raise error
+        return is_joined
+
+    async def test(rig):
+        db, posts, model = await warm(rig)
+        monkeypatch.setattr(Reach, "_join", meet)
+        monkeypatch.setattr(ReadExecutor, "_await_purge", lambda *_: pytest.fail("the named region is purged"))
+        assert await page(db, posts) == (expected(model, 1), None)
+        assert met
+        assert not any(peer.stats.is_damaged for node in rig.cluster.stores for peer in node.store.awake.values())
 
     wide(test)
 
