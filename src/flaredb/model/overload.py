@@ -25,6 +25,9 @@ GAIN_MIN = 1 / 8
 NEWEST_FOR_A_LOSS = 4
 """For each call that was admitted in vain, so many of the newest waiters go first."""
 
+SCANNED_ROWS_MAX = 256
+"""A range counts as no more rows than this, because a scan's limit is often far above the rows that it finds."""
+
 RESPONSE_MS = 50
 """The time that a waiter keeps for its response, or a tenth of its time if that is less."""
 

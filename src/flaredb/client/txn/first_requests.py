@@ -16,9 +16,9 @@ from flaredb.client.runtime.rescue import RoutedCall
 from flaredb.client.txn.loop_limit import LoopLimit
 from flaredb.client.txn.thinning import Thinning
 from flaredb.model.outcomes import OVERLOADED, Cause, NotSent, Refusal
-from flaredb.model.overload import RESPONSE_MS
+from flaredb.model.overload import RESPONSE_MS, SCANNED_ROWS_MAX
 from flaredb.rpc.kv import KvLinks
-from flaredb.txn.commands import ConditionalWrite, Prewrite
+from flaredb.txn.commands import ConditionalWrite, CountKeys, EstimateSize, KvScan, Prewrite
 from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import mark
 
@@ -85,6 +85,10 @@ class FirstRequest(RoutedCall):
                 return _OUTDATED
             self.ticket.is_refused, self.ticket.is_deferred = True, self.due_ms < self.ticket.until_ms
         return outcome
+
+
+def _is_long(command: object) -> bool:
+    return type(command) in (CountKeys, EstimateSize) or (type(command) is KvScan and command.limit > SCANNED_ROWS_MAX)
 
 
 def _is_refusal(outcome: Any) -> bool:
@@ -169,8 +173,8 @@ class FirstRequests:
     def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
         self.driver, self.core, self.links = driver, core, links
         self.limit = LoopLimit(driver, links)
-        self._thinnings: dict[tuple[int, bool, int], Thinning[_Leader]] = {}
-        """By store. Single calls have their own, and so do calls with much more or less time."""
+        self._thinnings: dict[tuple[int, bool, bool, int], Thinning[_Leader]] = {}
+        """One for each line of a store. Calls with much more or less time have their own."""
         self.leaders: dict[Ticket, _Leader] = {}
         self._gathered: dict[Ticket, list[PlanRun]] = {}
         """The requests that each call has made in this iteration of the loop, if they may have to wait."""
@@ -199,8 +203,8 @@ class FirstRequests:
         if (store_id := leader.step.route.store_id) not in self.links.holding:
             leader.go()
             return
-        now_ms = self.core.now_ms()
-        key = store_id, leader.is_single, (leader.due_ms - now_ms).bit_length()
+        now_ms, is_long = self.core.now_ms(), leader.is_single and _is_long(leader.step.command)
+        key = store_id, leader.is_single, is_long, (leader.due_ms - now_ms).bit_length()
         if key not in self._thinnings:
             self._thinnings[key] = Thinning(_Leader.go)
         self._thinnings[key].offer(leader, now_ms)
