@@ -173,8 +173,8 @@ class FirstRequests:
     def __init__(self, driver: PlanDriver, core: TxnCore, links: KvLinks) -> None:
         self.driver, self.core, self.links = driver, core, links
         self.limit = LoopLimit(driver, links)
-        self._thinnings: dict[tuple[int, bool, bool, int], Thinning[_Leader]] = {}
-        """One for each line of a store. Calls with much more or less time have their own."""
+        self._thinnings: dict[tuple[int, ...], Thinning[_Leader]] = {}
+        """By store, kind of call and time limit, because a store admits a different share of each."""
         self.leaders: dict[Ticket, _Leader] = {}
         self._gathered: dict[Ticket, list[PlanRun]] = {}
         """The requests that each call has made in this iteration of the loop, if they may have to wait."""
@@ -204,7 +204,7 @@ class FirstRequests:
             leader.go()
             return
         now_ms, is_long = self.core.now_ms(), leader.is_single and _is_long(leader.step.command)
-        key = store_id, leader.is_single, is_long, (leader.due_ms - now_ms).bit_length()
+        key = store_id, leader.ticket.is_single, leader.is_single, is_long, (leader.due_ms - now_ms).bit_length()
         if key not in self._thinnings:
             self._thinnings[key] = Thinning(_Leader.go)
         self._thinnings[key].offer(leader, now_ms)
