@@ -355,14 +355,14 @@ def test_why() -> None:
     driver = settled()
     assert driver.ask(Why(region_id=ONE)).startswith("Region 1 is healthy: replicas on stores 1, 2, 3, store 1 leads.")
     assert driver.ask(Why(key=b"z")).startswith("Region 5 is healthy")
-    assert driver.ask(Why(store_id=StoreId(1))).startswith("Store 1 is up, with 1 replicas and 1 leaders.")
+    assert driver.ask(Why(store_id=StoreId(1))).startswith("Store 1 is up, with 1 replica and 1 leader.")
     added(driver, AddPeerOp(ONE, StoreId(4)))
     assert driver.ask(Why(region_id=ONE)).startswith(
         "Region 1 is being changed by admin-add-peer (add peer: store 4): step 1 of 2, add learner peer"
     )
     assert "1 more is on the way to it" in driver.ask(Why(store_id=StoreId(4)))
     driver.ask(RemoveStore(StoreId(4)))
-    assert driver.ask(Why(store_id=StoreId(4))).startswith("Store 4 is being removed: 1 replicas are left on it")
+    assert driver.ask(Why(store_id=StoreId(4))).startswith("Store 4 is being removed: it has 1 replica left")
     assert refusal(driver, Why()) == "ask why about one region, one store or one key"
     assert "not known" in refusal(driver, Why(region_id=RegionId(99)))
 

@@ -81,7 +81,7 @@ class Explainer:
         if reason:
             return f"{name} gets no further replicas: {reason}.{_SPACE.get(space_state(view, store), '')}"
         tally = view.tally(store_id)
-        has = f"{name} is up, with {tally.peer_count} replicas and {len(tally.leaders)} leaders"
+        has = f"{name} is up, with {_count(tally.peer_count, 'replica')} and {_count(len(tally.leaders), 'leader')}"
         if not self._startup_wait.is_over():
             return f"{has}. {self._startup_wait.in_words()}"
         coming = sum(
@@ -177,7 +177,7 @@ class Explainer:
 
     def _leaving(self, name: str, store: StoreRecord) -> str:
         left = self._keeper.left_on(store)
-        text = f"{name} is being removed: {left} replicas are left on it"
+        text = f"{name} is being removed: it has {_count(left, 'replica')} left"
         if not left and machine_of(store.meta) in self._view.stores.drains:
             return f"{name} is being removed: it is empty, and waits for the other stores of its machine."
         if not left:
@@ -186,7 +186,7 @@ class Explainer:
             return f"{text}. {self._startup_wait.in_words()}"
         stuck = self._first_stuck(store.meta.id)
         moving = sum(operator.kind.counts_as() == Kind.REPLICA for operator in self._view.controller)
-        return f"{text}, {moving} repairs are running in the cluster.{stuck}"
+        return f"{text}, and the cluster runs {_count(moving, 'repair')}.{stuck}"
 
     def _down(self, name: str, store: StoreRecord) -> str:
         view = self._view
@@ -197,7 +197,7 @@ class Explainer:
             text = f"{name} was replaced by store {store.meta.replaced_by}, which serves at its address with a new disk"
         if not left:
             return f"{text}. It has no replicas left."
-        return f"{text}, so its {left} replicas are replaced.{self._first_stuck(store.meta.id)}"
+        return f"{text}, so PD replaces its {_count(left, 'replica')}.{self._first_stuck(store.meta.id)}"
 
     def _first_stuck(self, store_id: StoreId) -> str:
         """Explain the first region with a replica on the store for which no operator runs; "" if there is none."""
@@ -220,3 +220,7 @@ class Explainer:
         summaries = [self._schedulers.summary(name) for name in (BalanceRegion.name, BalanceLeader.name)]
         known = [summary for summary in summaries if summary]
         return f"No move is needed: {'; '.join(known)}." if known else "Moves for balance are in progress."
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"
