@@ -41,10 +41,18 @@ async def texts(page, selector):
 
 async def test_stores_are_grouped_by_machine(tmp_path):
     overview = json_of_view(view(changed(many(), M2, state="Down", host=NAME), rates=RATES))
-    keys = await key_space([record(1)], [(b"00001", [60.0]), (b"000015", [60.0])], 1) | {"until_s": 120, "since_s": 60}
+    parts = [b"", *(b"%02d" % part for part in range(5, 85, 5))]
+    history = [(b"%05d%s" % (region, part), [60.0]) for region in (1, 2, 3) for part in parts]
+    keys = await key_space([record(number, 5) for number in (1, 2, 3)], history, 1) | {"until_s": 120, "since_s": 60}
     async with console_of(tmp_path, {"overview": overview, "keys": keys, "why": {"text": "Because."}}) as page:
         assert await texts(page, "#stores td:first-child") == [NAME, "m0", "m1", "m3", "47"]
         assert await texts(page, "#heads span") == [NAME, "m0", "m1", "m3"]
+        tops = "[...document.querySelectorAll('#regions .bounded')].map(each => [each.textContent, each.offsetTop])"
+        top, height = await page.run("(heat => [heat.offsetTop, heat.clientHeight])(document.querySelector('#heat'))")
+        assert len(keys["rows"]) == 51
+        assert await page.run(tops) == [["2", top], ["3", top + height / 3], ["4", top + 2 * height / 3]]
+        assert {"raw '00001'", "raw '00002'", "raw '00003'"} <= set(await texts(page, "#labels span"))
+        assert await texts(page, "#highest") == ["1 row read/s"]
         await page.click(".machine button")
         assert (await texts(page, "#stores td:first-child"))[1:13] == [str(n) for n in M2]
         await page.press("Enter")
@@ -54,7 +62,7 @@ async def test_stores_are_grouped_by_machine(tmp_path):
         await page.press("ArrowDown")
         await page.until("document.querySelector('#chosen').textContent.includes('Because.')")
         facts = dict(zip(await texts(page, "#chosen dt"), await texts(page, "#chosen dd"), strict=True))
-        assert (facts["To"], facts["Selected part"]) == ("raw '00002'", "raw '00001' – raw '000015'")
+        assert (facts["To"], facts["Selected part"]) == ("raw '00002'", "raw '00001' – raw '0000105'")
         assert facts["Store 1"] == "leader, on m1"
         await page.click("#chosen .buttons button:nth-child(3)")
         assert await texts(page, ".command") == ["flaredb ctl operator add transfer-peer 2 1 4"]

@@ -35,7 +35,7 @@ PAGE_VALUE_BYTES = 4 * 1024 * 1024
 VALUES_AT_ONCE = 4
 """Nothing tells a value's size before it is fetched, so this bounds the memory that a page takes."""
 
-PAGE_PREFIXES = 20
+PAGE_PREFIXES = 50
 PREFIXES_S = 3.0
 TABLES_MAX = 100
 RAW_COUNT_MAX = 1_000
@@ -180,7 +180,7 @@ class Reader:
     async def _prefixes(self, request: Request) -> dict[str, Any]:
         """The size of a prefix and of those one level below it. It skips from one to the next, whatever they hold."""
         raw, (parent, end) = request.raw, range_of(request.prefix)
-        total = await self._size(raw, parent, end)
+        total = await self._size(raw, parent, end) if request.after is None else None
         before, start = b"", parent + b"\x00"
         if request.after is not None:
             before, behind = range_of(request.after)

@@ -42,7 +42,7 @@ class TablePage:
     def range_of(self, index_name: str, texts: list[str]) -> tuple[bytes, bytes]:
         """Where the rows, or the entries of an index, have these values in their first fields.
 
-        The last value may be the beginning of a text. Errors: ValueError.
+        The last value may be the beginning of a text, unless it is in quotes. Errors: ValueError.
         """
         stem, columns = self.layout.rows, self._definition.key
         if index_name:
@@ -53,8 +53,8 @@ class TablePage:
         if len(texts) > len(columns):
             raise ValueError("There are more values than fields.")
         parts = tuple(map(_part, columns, texts, strict=False))
-        is_text = bool(parts) and columns[len(parts) - 1].type in _TEXTS
-        return span(stem + pack(parts)[: -1 if is_text else None])
+        is_beginning = bool(parts) and columns[len(parts) - 1].type in _TEXTS and _text(texts[-1]) == texts[-1]
+        return span(stem + pack(parts)[: -1 if is_beginning else None])
 
     def add(self, key: bytes, value: bytes) -> None:
         """Add a row. A value that is none gets no cells."""
@@ -90,11 +90,17 @@ def _lookup(index: str, columns: tuple[Column, ...]) -> dict[str, Any]:
     return {"index": index, "label": f"index {cell(index)}" if index else "key", "fields": fields}
 
 
+def _text(typed: str) -> str | None:
+    """The value for a field of text: null and a text in quotes are JSON, and anything else stands for itself."""
+    value = scalar_of(typed)
+    return value if isinstance(value, str | None) else typed
+
+
 def _part(column: Column, text: str) -> Any:
     """The part of a key for a value as its cell shows it. Errors: ValueError."""
     try:
         if column.type in _TEXTS:
-            return column.part(text)
+            return column.part(_text(text))
         if column.type == JSON:
             return column.part(scalar_of(text))
         kind: Any = TYPES.get(column.type, bytes)

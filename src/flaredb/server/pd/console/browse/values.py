@@ -7,7 +7,7 @@ import re
 from itertools import groupby
 from typing import Any
 
-from flaredb.model.notation import shown
+from flaredb.model.keys import format_key
 
 PREVIEW_BYTES = 160
 PART_BYTES = 16 * 1024
@@ -19,11 +19,10 @@ _LINE_BYTES = 16
 
 
 def preview(value: bytes) -> str:
-    """The beginning of a value, as ``flaredb kv scan`` shows it."""
-    if len(value) <= PREVIEW_BYTES:
-        return shown(value)
-    head = value[: _character_start(value, PREVIEW_BYTES)]
-    return f"{shown(head.rstrip(b' ') or head)}…"
+    """The beginning of a value on one line: as text if it opens as text, and otherwise as a bytes literal."""
+    if value.strip() and _is_text(value):
+        return cell(value[: _character_start(value, PART_BYTES)].decode())
+    return format_key(value[:PREVIEW_BYTES]) + "…" * (len(value) > PREVIEW_BYTES)
 
 
 def cell(text: str) -> str:

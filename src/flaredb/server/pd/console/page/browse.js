@@ -1,14 +1,15 @@
 // The data browser. The address after "#" holds all of its state; browsers send that part to no server.
 // Keys and values arrive as finished text, so nothing here decodes or parses them.
 
-import { browse } from "./data.js";
+import { askIfItAnswers, browse } from "./data.js";
 import { byId, element, showList, size } from "./show.js";
 
 const part = (id, selector) => byId(id).querySelector(selector);
-const state = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+const state = (url = location) => Object.fromEntries(new URLSearchParams(url.hash.slice(1)));
 const number = (amount) => amount.toLocaleString("en");
 const keys = (amount) => `${number(amount)} key${amount === 1 ? "" : "s"}`;
 
+const PREFIXES_MAX = 100;
 const RIGHT_TO_LEFT = /((?:[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}] ?)+(?<! ))/u;
 
 /** Nodes for a text. Hebrew or Arabic words are isolated, or they would change places with the digits after them. */
@@ -62,6 +63,21 @@ function timeLeft(seconds) {
   return `${number(Math.max(0, Math.round(seconds / length)))} ${unit}`;
 }
 
+/** A request that finds no majority ends with a deadline's message, which names whichever store was asked last. */
+async function withCause(error) {
+  const health = error.status === 503 && (await askIfItAnswers("data/overview"));
+  return Object.assign(error, health?.verdict === "unavailable" && { message: health.sentence });
+}
+
+function showProblem(id, error) {
+  byId(id).problem = error;
+  const problem = byId("keys").problem ?? byId("sizes").problem;
+  byId("problem").hidden = !problem;
+  part("problem", "span").textContent = problem?.message;
+  part("problem", "a").hidden = problem?.status !== 503;
+  document.querySelector(".panes").hidden = Boolean(byId("keys").problem);
+}
+
 /** Make a function that fills a part of the page. It has one request under way at most, and shows only the newest. */
 function loader(id, show, clear) {
   let wanted = "null";
@@ -76,23 +92,21 @@ function loader(id, show, clear) {
     }
     isLoading = true;
     byId(id).setAttribute("aria-busy", true);
+    showProblem(id, null);
     let asked, answer;
     do {
       asked = wanted;
-      answer = asked === "null" ? null : await browse(asked).catch((error) => error);
+      answer = asked === "null" ? null : await browse(asked).catch(withCause);
     } while (asked !== wanted);
     isLoading = false;
     byId(id).setAttribute("aria-busy", false);
-    byId(id).problem = answer instanceof Error ? answer.message : "";
+    showProblem(id, answer instanceof Error ? answer : null);
     part(id, ".note").replaceChildren();
     if (answer === null || answer instanceof Error) {
-      clear(byId(id).problem);
+      clear(answer?.message ?? "");
     } else {
       show(answer);
     }
-    const problem = byId("keys").problem || byId("sizes").problem;
-    Object.assign(byId("problem"), { textContent: problem, hidden: !problem });
-    document.querySelector(".panes").hidden = Boolean(byId("keys").problem);
   };
 }
 
@@ -214,18 +228,39 @@ function showTables({ rows, later }) {
   byId("tables").hidden = !rows.length;
 }
 
-function showSizes({ total, rows, later }) {
+let measured = {}; // the prefixes below one, which arrive in the order of their keys, and how many are wanted
+
+function measure(wanted) {
+  const { raw, prefix } = state();
+  measured.wanted = wanted;
+  loadSizes({ show: "prefixes", raw: Boolean(raw), prefix, after: measured.rows.at(-1)?.name }, true);
+}
+
+function showTotal(total) {
   const isEstimate = "size" in total;
   const counted = total.has_more ? `More than ${keys(total.keys)}.` : `${keys(total.keys)}.`;
   byId("total").textContent = isEstimate ? `About ${keys(total.keys)}, ${size(total.size)}.` : counted;
   byId("count").ofSize = isEstimate ? `, about ${size(total.size)}` : "";
   byId("count").hidden = !total.keys || !(isEstimate || total.has_more);
-  showRows("sizes", rows.map((row) => sizeRow(row, total)));
-  showPager("sizes", [state().sizes_after && { sizes_after: "" }, later && { sizes_after: rows.at(-1).name }]);
-  if (rows.length) {
-    part("sizes", ".note").textContent = isEstimate
+}
+
+function showSizes({ total, rows, later }) {
+  if (total) {
+    showTotal((measured.total = total));
+  }
+  const found = measured.rows.push(...rows);
+  const largest = measured.rows.toSorted((one, other) => (other.size ?? other.keys) - (one.size ?? one.keys));
+  showRows("sizes", largest.slice(0, PREFIXES_MAX).map((row) => sizeRow(row, measured.total)));
+  byId("partial").hidden = !later && found <= PREFIXES_MAX;
+  part("partial", "span").textContent = `These are the largest of ${later ? "the first" : "all"} ${number(found)} prefixes.`;
+  byId("more").hidden = !later || found < measured.wanted;
+  if (found) {
+    part("sizes", ".note").textContent = "size" in measured.total
       ? "Estimated from a sample. Sizes are those of keys and values, before compression."
       : "There is no size estimate for this data, so only keys are counted.";
+  }
+  if (later && found < measured.wanted) {
+    measure(measured.wanted);
   }
 }
 
@@ -297,6 +332,7 @@ const loadKeys = loader("keys", showKeys, () => showRows("keys", []));
 const loadTables = loader("tables", showTables, () => showTables({ rows: [] }));
 const loadValue = loader("value", showValue, clearValue);
 const loadSizes = loader("sizes", showSizes, () => {
+  measured.rows = [];
   showSizes({ total: { keys: 0 }, rows: [] });
   byId("total").textContent = "";
 });
@@ -314,7 +350,10 @@ function show(again = false) {
   }
   loadKeys({ show: "keys", raw, prefix, index: view.index, values: wantedValues(), after: view.after, backward: Boolean(view.backward) }, again);
   loadTables(raw ? null : { show: "tables", prefix }, again);
-  loadSizes({ show: "prefixes", raw, prefix, after: view.sizes_after }, again);
+  if (again || measured.address !== addressOfPrefix(prefix)) {
+    measured = { address: addressOfPrefix(prefix), rows: [] };
+    measure(PREFIXES_MAX);
+  }
   loadValue(view.key ? { show: "value", raw, key: view.key, form: view.form, part: Number(view.part) || 0 } : null);
   if (!view.key) {
     byId("value").close();
@@ -339,7 +378,13 @@ for (const button of byId("kind").children) {
   button.onclick = () => go(addressOfPrefix(state().prefix, button.value));
 }
 for (const button of byId("form").children) {
-  button.onclick = () => (location.hash = address({ form: button.value, part: "" }));
+  button.onclick = () => location.replace(address({ form: button.value, part: "" }));
+}
+for (const link of part("value", ".pager").children) {
+  link.onclick = (event) => {
+    event.preventDefault();
+    location.replace(address(link.changes));
+  };
 }
 byId("index").onchange = () => findRows([]);
 byId("lookup").onsubmit = (event) => {
@@ -347,10 +392,19 @@ byId("lookup").onsubmit = (event) => {
   findRows([...byId("fields").querySelectorAll("input")].map((input) => input.value));
 };
 byId("count").onclick = count;
+byId("more").onclick = () => measure(10 * measured.rows.length);
 byId("close").onclick = () => byId("value").close();
+// An open value is one entry of the history, which closing takes back.
 byId("value").onclose = () => {
-  if (state().key && !byId("value").open) {
-    location.hash = address({ key: "", form: "", part: "" }).replace(/^#$/, "#prefix="); // "#" would scroll to the top
+  if (!state().key || byId("value").open) {
+    return;
+  }
+  const list = address({ key: "", form: "", part: "" });
+  if (list === byId("value").openedFrom) {
+    history.back();
+  } else {
+    history.replaceState(null, "", list);
+    show();
   }
 };
 if (!location.href.includes("#")) {
@@ -360,5 +414,10 @@ if (!location.href.includes("#")) {
     history.replaceState(null, "", addressOfPrefix(tables.rows[0].name));
   }
 }
-addEventListener("hashchange", () => show());
+addEventListener("hashchange", ({ oldURL }) => {
+  if (!byId("value").open) {
+    byId("value").openedFrom = address({}, state(new URL(oldURL)));
+  }
+  show();
+});
 show();

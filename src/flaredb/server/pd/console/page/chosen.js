@@ -52,7 +52,7 @@ function describe(rows, region, stores) {
     ["From", from || "the lowest key"],
     ["To", to || "the highest key"],
     ["Region size", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
-    ["Region traffic", `${short(sum("reads_per_s"))} rows read/s, ${short(sum("writes_per_s"))} written/s`],
+    ["Region traffic", `${count(sum("reads_per_s"), "row")} read/s, ${short(sum("writes_per_s"))} written/s`],
   ];
   if (start !== from || end !== to) {
     facts.push(["Selected part", `${start || "the lowest key"} – ${end || "the highest key"}`]);

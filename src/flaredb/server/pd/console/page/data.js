@@ -36,7 +36,7 @@ async function exchange(path, options) {
   }
   const text = await answer.text();
   if (!answer.ok) {
-    throw new Error(text.trim() || `PD answers ${answer.status}`);
+    throw Object.assign(new Error(text.trim() || `PD answers ${answer.status}`), { status: answer.status });
   }
   return JSON.parse(text);
 }

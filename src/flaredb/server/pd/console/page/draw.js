@@ -4,6 +4,8 @@ import { clock, element } from "./show.js";
 
 export const CHARACTER_PIXELS = 7.5;
 const LABEL_PIXELS = 17;
+const BOUND_PIXELS = 7;
+const ID_PIXELS = 12;
 const TICK_PIXELS = 70;
 const TICKS = [1, 2, 5, 10, 15, 30, 60, 120, 180, 240, 360]; // minutes
 const SHADES = 256;
@@ -90,14 +92,26 @@ export function drawReplicas(canvas, rows, rowPixels, places, silent, columnPixe
   );
 }
 
-/** Write where rows begin, as far as there is room. */
+/** Draw a line above each region, and write its id, as far as there is room. */
+export function drawRegions(box, rows, rowPixels) {
+  const regions = [...Map.groupBy(rows, (row) => row.first_id)].map(([id, parts]) => {
+    const height = parts.length * rowPixels;
+    const region = element("div", { className: rowPixels >= BOUND_PIXELS ? "bounded" : "" }, height >= ID_PIXELS ? id : "");
+    region.style.height = `${height}px`;
+    return region;
+  });
+  box.replaceChildren(...regions);
+}
+
+/** Write where rows begin, as far as there is room. The start of a region goes before that of a part. */
 export function drawLabels(box, rows, rowPixels) {
   const labels = [];
   const room = box.clientWidth / CHARACTER_PIXELS;
   let before = "";
   let free = 0;
   rows.forEach((row, at) => {
-    if (at * rowPixels >= free) {
+    const covered = rows[at + Math.ceil(LABEL_PIXELS / rowPixels) - 1] ?? row;
+    if (at * rowPixels >= free && (row.first_id !== rows[at - 1]?.first_id || row.first_id === covered.first_id)) {
       const label = element("span", { title: row.start }, row.start ? shorten(row.start, before, room) : "lowest key");
       label.style.top = `${at * rowPixels}px`;
       labels.push(label);

@@ -4,8 +4,8 @@
 
 import { showChosen } from "./chosen.js";
 import { ask, askIfItAnswers } from "./data.js";
-import { CHARACTER_PIXELS, drawHeads, drawHeat, drawLabels, drawReplicas, drawTimes } from "./draw.js";
-import { byId, clock, say, short, size } from "./show.js";
+import { CHARACTER_PIXELS, drawHeads, drawHeat, drawLabels, drawRegions, drawReplicas, drawTimes } from "./draw.js";
+import { byId, clock, count, say, size } from "./show.js";
 import { STORES_LISTED_MAX } from "./stores.js";
 
 const LOOK_MS = 4_000;
@@ -15,12 +15,13 @@ const ROW_PIXELS_MAX = 24;
 const STORE_PIXELS_MIN = 22;
 const STORE_PIXELS_MAX = 90;
 const UNITS = {
-  keys_read: (rate) => `${short(rate)} rows read/s`,
-  keys_written: (rate) => `${short(rate)} rows written/s`,
+  keys_read: (rate) => `${count(rate, "row")} read/s`,
+  keys_written: (rate) => `${count(rate, "row")} written/s`,
   bytes_read: (rate) => `${size(rate)} read/s`,
   bytes_written: (rate) => `${size(rate)} written/s`,
 };
 const WHOLE = { start: "", end: "", until: "", minutes: "", measure: "keys_read" };
+const FORMS = { start: /^([\da-f]{2})*$/, end: /^([\da-f]{2})*$/, until: /^\d+$/, minutes: /^\d+$/, measure: /^(keys|bytes)_(read|written)$/ };
 
 const map = byId("map");
 const heat = byId("heat");
@@ -101,7 +102,7 @@ function take(answer) {
 function viewOfAddress() {
   const known = Object.entries(WHOLE);
   const given = new URLSearchParams(location.hash.slice(1));
-  return Object.fromEntries(known.map(([name, value]) => [name, given.get(name) ?? value]));
+  return Object.fromEntries(known.map(([name, value]) => [name, given.get(name)?.match(FORMS[name])?.[0] ?? value]));
 }
 
 function change(changes) {
@@ -122,12 +123,13 @@ function draw() {
   const storePixels = Math.max(2, Math.floor(Math.min(STORE_PIXELS_MAX, named, (map.clientWidth * 0.3) / (places.length || 1))));
   const silent = stores.filter((store) => !store.serves).map((store) => store.id); // PD hears of that later
   drawReplicas(byId("replicas"), rows, rowPixels, places, silent, storePixels);
+  drawHeads(byId("heads"), places, storePixels);
+  drawRegions(byId("regions"), rows, rowPixels);
   const columns = rows[0]?.heat.length ?? 0;
   const known = found.since_s ? (found.until_s - found.since_s) / 60 / found.column_minutes : 0;
   const highest = drawHeat(heat, rows, rowPixels, Math.floor(columns - known));
   byId("highest").textContent = UNITS[view.measure](highest);
   drawLabels(byId("labels"), rows, rowPixels);
-  drawHeads(byId("heads"), places, storePixels);
   if (columns) {
     drawTimes(byId("times"), timeOf(0) / 60, columns * found.column_minutes);
   }
@@ -266,7 +268,8 @@ function zoom() {
 
 function read({ row, column, isOnHeat }) {
   const item = rows[row];
-  const keys = `${item.start || "lowest key"} – ${item.end || "highest key"}`;
+  const region = item.regions === 1 ? `Region ${item.first_id}` : `${item.regions} regions`;
+  const keys = `${region}: ${item.start || "lowest key"} – ${item.end || "highest key"}`;
   const at = clock(timeOf(column));
   byId("readout").textContent = isOnHeat ? `${at}  ${keys}  ${UNITS[view.measure](item.heat[column] ?? 0)}` : keys;
 }

@@ -1,13 +1,17 @@
 // Orders to PD, each behind a question that says what will happen and the same order as a command.
 
-import { isReadOnly, order } from "./data.js";
+import { ask, isReadOnly, order } from "./data.js";
 import { byId, element, say } from "./show.js";
+
+const LOOK_MS = 500;
+const FAILURES = { CHANGED: "not done: PD has given it up or changed it", LOST: "PD no longer knows the outcome" };
 
 /**
  * Ask, and carry out `act` if the answer is yes. `text` may be texts and elements.
  * `command` is what does the same on the command line; a function, if it depends on the fields in `text`.
+ * In place of `act`, `operator` may return an operator for PD, whose outcome appears below the region's buttons.
  */
-export async function confirm({ title, text, verb, command, act }) {
+export async function confirm({ title, text, verb, command, act, operator }) {
   const dialog = byId("question");
   byId("question-title").textContent = title;
   byId("question-text").replaceChildren(...text.map((part) => (part instanceof Node ? part : element("p", {}, part))));
@@ -24,11 +28,34 @@ export async function confirm({ title, text, verb, command, act }) {
   if (dialog.returnValue !== "yes") {
     return;
   }
+  if (operator) {
+    return await follow(title, operator());
+  }
   try {
     await act();
     say(`${title}: PD has accepted the request.`);
   } catch (error) {
     say(error.message, true);
+  }
+}
+
+async function follow(title, operator) {
+  const tell = (text, className = "") => Object.assign(byId("outcome"), { textContent: `${title} – ${text}`, className });
+  try {
+    let given = await order("POST", "/operators?object=true", operator);
+    const warning = given.warning ? ` Warning: ${given.warning}` : "";
+    tell(`in progress …${warning}`);
+    while (given.status === "RUNNING") {
+      await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+      given = await ask(`/pd/api/v1/orders/${given.id}`);
+    }
+    if (given.status === "SUCCESS") {
+      tell(`done.${warning}`);
+    } else {
+      tell(`${FAILURES[given.status] ?? `not done: ${given.reason || given.status.toLowerCase()}`}.`, "bad");
+    }
+  } catch (error) {
+    tell(error.message, "bad");
   }
 }
 
@@ -63,7 +90,7 @@ export function split(region) {
     text: ["It is cut in the middle of its data, and goes on serving."],
     verb: "Split",
     command: `flaredb ctl region split ${region}`,
-    act: () => order("POST", "/operators", { name: "split-region", region_id: region, policy: "scan" }),
+    operator: () => ({ name: "split-region", region_id: region, policy: "scan" }),
   });
 }
 
@@ -81,13 +108,7 @@ export function move(region, held, leader, all) {
     ],
     verb: "Move",
     command: () => `flaredb ctl operator add transfer-peer ${region} ${from.value} ${to.value}`,
-    act: () =>
-      order("POST", "/operators", {
-        name: "transfer-peer",
-        region_id: region,
-        from_store_id: Number(from.value),
-        to_store_id: Number(to.value),
-      }),
+    operator: () => ({ name: "transfer-peer", region_id: region, from_store_id: Number(from.value), to_store_id: Number(to.value) }),
   });
 }
 
@@ -98,7 +119,7 @@ export function lead(region, held, leader) {
     text: [element("p", {}, `From store ${leader.id} to store `, to), "This takes some milliseconds and moves no data."],
     verb: "Move",
     command: () => `flaredb ctl operator add transfer-leader ${region} ${to.value}`,
-    act: () => order("POST", "/operators", { name: "transfer-leader", region_id: region, to_store_id: Number(to.value) }),
+    operator: () => ({ name: "transfer-leader", region_id: region, to_store_id: Number(to.value) }),
   });
 }
 

@@ -78,6 +78,7 @@ function makeRow(first) {
     for (const [name, text] of Object.entries(texts)) {
       cells[name].textContent = text;
     }
+    cells.condition.append(element("small", {}, isMachine ? "" : address)); // for phones, which lack that column
     cells.condition.className = { Up: "", draining: "warn" }[store.condition] ?? "bad";
     cpu.show(rates.cpu_share ?? null, `${Math.round(100 * rates.cpu_share)} %`, rates.cpu_share > 0.85);
     const free = store.capacity_bytes ? store.available_bytes / store.capacity_bytes : 1;
