@@ -8,12 +8,13 @@ import re
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 import flaredb
 from flaredb import tuples
-from flaredb.recipes.aio import Queue
+from flaredb.recipes.aio import Cache, Queue
 from flaredb.txn.commands import Prewrite
 from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, many_pages, pages, pages_of, queue
 from tests.promises.rig import Rig, outcome, shape
@@ -102,7 +103,27 @@ def view_update(locked=()):
     return situation
 
 
+async def role(user: str, level: int = 1) -> str:
+    return user * level
+
+
+async def another_miss_is_quicker(rig, db, guesses):
+    cached, other = (Cache(each, b"c/", ttl=HOUR)(role) for each in (db, rig.other))
+    read = db.get_dict
+
+    async def outdated(*arguments, **options):
+        found = await read(*arguments, **options)
+        await other("ada")
+        return found
+
+    db.get_dict = outdated
+    if not guesses:
+        db._write_if = AsyncMock(return_value=False)
+    return cached("ada"), ()
+
+
 SITUATIONS = {
+    "another miss has created a cache's markers": another_miss_is_quicker,
     "a value that expires is updated": view_update(),
     "an updated value is locked": view_update([b"n/a"]),
     "a new row is locked": table_write("insert", Page(9, "/9"), [row(9)]),
@@ -143,8 +164,8 @@ def test_every_module_that_guesses_has_situations():
     files = Path(flaredb.__file__).parent.rglob("*.py")
     guessing = {file.name for file in files if re.search(r"\._write_if\(", file.read_text())}
     guessing.remove("row_writes.py")  # the tests of the import disturb its guess
-    of_queues = {"database_jobs.py", "database_claims.py"}
-    assert guessing == {"aio_writes.py", "sync_writes.py", "aio_database.py", "sync_database.py", *of_queues}
+    of_recipes = {"database_jobs.py", "database_claims.py", "cache.py"}
+    assert guessing == {"aio_writes.py", "sync_writes.py", "aio_database.py", "sync_database.py", *of_recipes}
 
 
 def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():

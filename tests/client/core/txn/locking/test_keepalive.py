@@ -264,7 +264,7 @@ def test_the_barrier_says_what_it_is_for(monkeypatch):
 
 def test_a_crowded_pd_gets_no_barriers_of_transactions_that_it_has_slowed_down():
     rig = Rig()
-    rig.txns.local.pd_news = SimpleNamespace(unguarded_ms=15_000)
+    rig.txns.local.pd_news = SimpleNamespace(unguarded_ms=15_000, note_time=lambda *_: None)
     snapshot = rig.open()
     rig.idle(14)
     assert rig.claims == 0
