@@ -50,7 +50,7 @@ CALLS = {
 CALLS |= {f"{name} in a transaction": in_transaction(CALLS[name]) for name in ("lookup", "update")}
 
 
-@pytest.mark.parametrize("name", CALLS)
+@pytest.mark.parametrize("name", [name for name in CALLS if name != "lookup"])  # its one request reads the definition
 def test_a_busy_client_does_not_ask_for_the_definition(name):
     async def test(rig):
         table = await pages(db := await rig.open())
@@ -117,6 +117,7 @@ def test_each_snapshot_has_the_definition_of_its_time():
             await rig.other.table("pages", Page, key="id").drop_index("url")
             for _ in range(9):
                 assert isinstance(await outcome(table.index("url").get("/1")), IndexNotReadyError)
+                assert isinstance(await outcome(CALLS["lookup in a transaction"](table, 0)), IndexNotReadyError)
                 assert await table.within(old).index("url").get("/1") == Page(1, "/1")
                 await asyncio.sleep(0.2)
             assert leases(rig)
