@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -65,13 +66,16 @@ def serving(folder: Path, cluster: Cluster, *words: str, fds: tuple[int, ...] = 
     with cluster.connect() as db, open(folder / "log", "w") as log:
         db.delete_range(prefix=b"workers/by/")
         server = subprocess.Popen(
-            [sys.executable, "-m", *words], cwd=folder, env=env, stdout=log, stderr=log, pass_fds=fds
+            [sys.executable, "-m", *words], cwd=folder, env=env, stdout=log, stderr=log, pass_fds=fds, process_group=0
         )
         try:
             yield
             wait_until(lambda: len(list(db.scan(prefix=b"workers/by/"))) == 12 or server.poll() is not None, HANG_S)
         finally:
-            server.terminate()
+            if words[0] == "celery":  # its pool can wait for ever for the lock of a child that it has just ended
+                os.killpg(server.pid, signal.SIGKILL)
+            else:
+                server.terminate()
             server.wait(HANG_S)
         said = (folder / "log").read_text()
         workers = dict(db.scan(prefix=b"workers/by/"))
