@@ -97,10 +97,10 @@ def make_app(name: str) -> FastAPI:
     app = FastAPI(lifespan=lifespan)
 
     @app.exception_handler(ClientError)
-    async def unavailable(_request: Request, error: ClientError) -> JSONResponse:
-        if error.undetermined:  # it may have been applied, so a blind retry could order twice
-            return JSONResponse({"detail": str(error)}, 500)
-        return JSONResponse({"detail": str(error)}, 503, {"Retry-After": "1"})
+    async def failed(_request: Request, error: ClientError) -> JSONResponse:
+        if error.retryable:  # nothing was applied
+            return JSONResponse({"detail": str(error)}, 503, {"Retry-After": "1"})
+        return JSONResponse({"detail": str(error)}, 500)  # a retry would fail again, or could order twice
 
     async def customer_of(session: str) -> str:
         customer = await sessions.get(session)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib.util
 import time
 from types import ModuleType
@@ -91,3 +92,18 @@ def test_the_service_through_a_killed_store(monkeypatch: pytest.MonkeyPatch) -> 
     with Cluster(stores=3) as cluster:
         monkeypatch.setenv("FLAREDB_URL", cluster.url)
         shop(lambda: cluster.kill(cluster.leader(ORDERS)))
+
+
+@pytest.mark.process
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_the_service_invites_a_retry_only_if_that_can_help(monkeypatch: pytest.MonkeyPatch, tmp_path: Any) -> None:
+    monkeypatch.delenv("FLAREDB_URL", raising=False)
+    monkeypatch.chdir(tmp_path)
+    handler = load().app.exception_handlers[flaredb.ClientError]
+    errors = flaredb.TimeoutError("busy"), flaredb.UndeterminedError("unknown"), flaredb.TableError("another class")
+    responses = [asyncio.run(handler(None, error)) for error in errors]
+    assert [(each.status_code, "Retry-After" in each.headers) for each in responses] == [
+        (503, True),
+        (500, False),
+        (500, False),
+    ]
