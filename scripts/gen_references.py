@@ -25,14 +25,19 @@ MODULES += [".integrations.asgi", ".integrations.django", ".integrations.opentel
 FIRST = ["open", "Database", "Transaction", "Snapshot", "Table", "View", "connect", "Client"]
 """A method that several classes have is described under the first of them."""
 
-RETURNED = ["database.sync_watch.DatabaseWatch", "core.txn.events.CommitEvent", "core.txn.events.Committed"]
-RETURNED += ["raw.sync_watch.SyncWatch", "core.watching.Event"]
-"""Classes in flaredb.client that calls return, and that no public module exports."""
+RETURNED = [
+    "_sync.database.watch.DatabaseWatch",
+    "client.core.txn.events.CommitEvent",
+    "client.core.txn.events.Committed",
+    "_sync.raw.watch.SyncWatch",
+    "client.core.watching.Event",
+]
+"""Classes that calls return, and that no public module exports."""
 
 RETURNED_TWINS = {
-    "database.aio_watch.DatabaseWatch": "database.sync_watch.DatabaseWatch",
-    "raw.aio_watch.AsyncWatch": "raw.sync_watch.SyncWatch",
-    "raw.aio_typed.AsyncTypedClient": "raw.sync_typed.TypedClient",
+    "client.database.aio_watch.DatabaseWatch": "_sync.database.watch.DatabaseWatch",
+    "client.raw.aio_watch.AsyncWatch": "_sync.raw.watch.SyncWatch",
+    "client.raw.aio_typed.AsyncTypedClient": "_sync.raw.typed.TypedClient",
 }
 VARIANTS = {
     "TypedClient": "a [View](#flaredbview)",
@@ -54,7 +59,7 @@ TYPED = {
     "View": ("Database", "append|close|compare_and_swap|delete_range|get_and_.*|increment|ping|tables?|view"),
     "TypedTransaction": ("Transaction", "unchecked"),
     "TypedSnapshot": ("Snapshot", ""),
-    "TypedWatch": ("client.database.sync_watch.DatabaseWatch", "next_transaction"),
+    "TypedWatch": ("_sync.database.watch.DatabaseWatch", "next_transaction"),
     "TypedEvent": ("client.core.txn.events.CommitEvent", "commit_ts|expires_at"),
     "TypedCommitted": ("client.core.txn.events.Committed", ""),
 }
@@ -111,7 +116,7 @@ def python_api() -> Iterator[str]:
             yield f"### {item.path}"
             yield from _class(item, item.path, listed) if item.is_class else _member(item)
     yield "## Returned objects"
-    for kind in (package[f"client.{name}"] for name in RETURNED):
+    for kind in (package[name] for name in RETURNED):
         yield f"### {kind.name}"
         yield from _class(kind, kind.name, listed)
     yield from _asyncio(package)
@@ -132,7 +137,7 @@ def _asyncio(package: Member) -> Iterator[str]:
         if item.is_class
     ]
     for name, twin in RETURNED_TWINS.items():
-        twins.append((name.rpartition(".")[2], package[f"client.{name}"], package[f"client.{twin}"]))
+        twins.append((name.rpartition(".")[2], package[name], package[twin]))
     titles: dict[str, list[str]] = {}
     for title, kind, twin in twins:
         ours, theirs = (
@@ -158,7 +163,9 @@ def _exported(module: Member) -> Iterator[Member]:
         if module.exports:
             is_exported = name in module.exports
         elif isinstance(item, griffe.Alias):
-            is_exported = module.path == "flaredb" and item.target_path.startswith("flaredb.client.")
+            is_exported = module.path == "flaredb" and item.target_path.startswith(
+                ("flaredb.client.", "flaredb._sync.")
+            )
         else:
             is_exported = not name.startswith("_") and (item.is_class or item.is_function)
         if is_exported:

@@ -1,4 +1,4 @@
-"""Writes the synchronous twins of the asyncio client's files: python scripts/gen_sync_calls.py [--check]."""
+"""Writes src/flaredb/_sync/ from the asyncio client and recipes: python scripts/gen_sync_calls.py [--check]."""
 
 from __future__ import annotations
 
@@ -9,85 +9,70 @@ from pathlib import Path
 
 from ruff.__main__ import find_ruff_bin
 
-CLIENT = Path(__file__).resolve().parents[1] / "src" / "flaredb" / "client"
-TWINS = {
-    "calls/aio_data.py": "calls/sync_data.py",
-    "calls/aio_dict_calls.py": "calls/sync_dict_calls.py",
-    "calls/aio_paging.py": "calls/sync_paging.py",
-    "calls/aio_scan.py": "calls/sync_scan.py",
-    "database/aio_database.py": "database/sync_database.py",
-    "database/aio_opening.py": "database/sync_opening.py",
-    "database/aio_watch.py": "database/sync_watch.py",
-    "raw/aio_calls.py": "raw/sync_calls.py",
-    "raw/aio_typed.py": "raw/sync_typed.py",
-    "raw/aio_watch.py": "raw/sync_watch.py",
-    "txn/aio_runner.py": "txn/sync_runner.py",
-    "txn/aio_transaction.py": "txn/sync_transaction.py",
-    **{f"tables/{file.name}": f"tables/sync{file.name[3:]}" for file in CLIENT.glob("tables/aio_*.py")},
-    **{f"views/{file.name}": f"views/{file.name.replace('aio_', 'sync_')}" for file in CLIENT.glob("views/aio_*.py")},
-    **{
-        f"../recipes/aio/{file.name}": f"../recipes/{file.name}"
-        for file in CLIENT.parent.glob("recipes/aio/*.py")
-        if file.stem not in ("__init__", "tasks")
-    },
+PACKAGE = Path(__file__).resolve().parents[1] / "src" / "flaredb"
+HAND_WRITTEN = {
+    "client/directory/aio_database.py": "client/directory/sync_database.py",
+    "client/directory/aio_opening.py": "client/directory/sync_opening.py",
+    "client/raw/aio_client.py": "client/raw/sync_client.py",
+    "recipes/aio/tasks.py": "recipes/threads.py",
+}
+"""Files whose synchronous counterpart differs in more than ``await``."""
+GENERATED = {
+    source: re.sub(r"(?:client/)?(\w+)/aio[_/]", r"_sync/\1/", source)
+    for pattern in ("client/*/aio_*.py", "recipes/aio/[a-z]*.py")
+    for file in sorted(PACKAGE.glob(pattern))
+    if (source := file.relative_to(PACKAGE).as_posix()) not in HAND_WRITTEN
 }
 REPLACED = (
-    (r"\basync def ", "def "),
     (r"\[(\w+) async for \1 in (\w+)\]", r"list(\2)"),
-    (r"\basync for ", "for "),
-    (r"\btables\.aio_", "tables.sync_"),
-    (r"\baio_(opening|paging)\b", r"sync_\1"),
+    (r"\basync (def|for|with) ", r"\1 "),
     (r"\bawait whole\(([^()]*)\(\)\)", r"whole(\1)"),
     (r"\bawait whole\(([^()]*)\(([^()]*)\)\)", r"whole(\1, \2)"),
     (r"\n +await asyncio\.sleep\(0\)", ""),
     (r"\bawait ", ""),
-    (r"\bAsync(Typed\w+)", r"\1"),
     (r"\bCoroutine\[Any, Any, ([^]]+)\]", r"\1"),
-    (r"\brecipes\.aio\.tasks\b", "recipes.threads"),
-    (r"\brecipes\.aio\.", "recipes."),
-    (r"\basync with ", "with "),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
-    (
-        r"\bAsync(Iterator|Calls|Scan|Pending|Reads|Writes|Watch|Runner|CallOrder|DictReads|DictWrites)\b",
-        r"Sync\1",
-    ),
-    (r"\bSync(DictReads|DictWrites)\b", r"\1"),
-    (r"\bAsyncAsMapping\b", "AsMapping"),
-    (r"\baio_dict_calls\b", "sync_dict_calls"),
-    (r"\bSyncIterator\b", "Iterator"),
+    (r"\bAsync(Typed\w+|Iterator|DictReads|DictWrites|AsMapping)\b", r"\1"),
+    (r"\bAsync(Calls|Scan|Pending|Reads|Writes|Watch|Runner|CallOrder)\b", r"Sync\1"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
-    (r"\baio_(scan|calls|data|watch|runner|transaction|client|typed|view|viewing|database)\b", r"sync_\1"),
 )
 
 
-def twin_of(name: str) -> str:
-    """The text of the synchronous twin of a file in client/."""
-    text = (CLIENT / name).read_text(encoding="utf-8")
+def module_of(file: str) -> str:
+    """The name by which a file of the package is imported."""
+    return "flaredb." + file.removesuffix(".py").replace("/", ".")
+
+
+def twin_of(source: str) -> str:
+    """The text of the synchronous twin of a file of the package."""
+    _, _, text = (PACKAGE / source).read_text(encoding="utf-8").partition('"""\n')
     for pattern, replacement in REPLACED:
         text = re.sub(pattern, replacement, text)
-    _, _, rest = text.partition('"""\n')
-    source = name.removeprefix("../recipes/")
-    text = f'"""Generated from {source} by scripts/gen_sync_calls.py: change that file and run the script."""\n{rest}'
+    for original, twin in (GENERATED | HAND_WRITTEN).items():
+        text = re.sub(rf"\b{re.escape(module_of(original))}\b", module_of(twin), text)
+    # Programs configure logging by the public name, such as flaredb.recipes.lease.
+    text = text.replace("getLogger(__name__)", f'getLogger("{module_of(GENERATED[source]).replace("._sync", "")}")')
+    text = f'"""Generated from {source} by scripts/gen_sync_calls.py: change that file instead."""\n{text}'
     for command in (["check", "--fix-only", "--quiet"], ["format", "--quiet"]):
-        ruff = [find_ruff_bin(), *command, "--stdin-filename", str((CLIENT / TWINS[name]).resolve()), "-"]
+        ruff = [find_ruff_bin(), *command, "--stdin-filename", str(PACKAGE / GENERATED[source]), "-"]
         text = subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
     return text
 
 
 def main() -> int:
     """Write the twins, or with --check say whether they are up to date."""
-    stale = (
-        [name for name in TWINS if (CLIENT / TWINS[name]).read_text(encoding="utf-8") != twin_of(name)]
-        if ("--check" in sys.argv)
-        else []
-    )
-    if stale:
-        print(f"run scripts/gen_sync_calls.py: out of date are the twins of {', '.join(stale)}")
+    wanted = {PACKAGE / twin: twin_of(source) for source, twin in GENERATED.items()}
+    found = {file: file.read_text(encoding="utf-8") for file in PACKAGE.glob("_sync/*/[a-z]*.py")}
+    stale = sorted(file for file in wanted | found if wanted.get(file) != found.get(file))
+    if stale and "--check" in sys.argv:
+        print("run scripts/gen_sync_calls.py: out of date are", *(file.relative_to(PACKAGE) for file in stale))
         return 1
-    if "--check" not in sys.argv:
-        for name, twin in TWINS.items():
-            (CLIENT / twin).write_text(twin_of(name), encoding="utf-8")
+    for file in stale:
+        if file in wanted:
+            file.write_text(wanted[file], encoding="utf-8")
+        else:
+            file.unlink()
     return 0
 
 

@@ -8,7 +8,7 @@ import sys
 import threading
 
 from flaredb.local.fork_client import ForkServerClient
-from flaredb.parent import PARENT_FD_VARIABLE
+from flaredb.support.parent import PARENT_FD_VARIABLE
 
 
 class SharedForkServer(ForkServerClient):

@@ -31,10 +31,10 @@ from bench.harness.flare_cluster import FlareCluster
 from bench.harness.reporting import print_markdown
 
 import flaredb
+from flaredb._sync.recipes.lease import Lease
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import FlareDBError, UndeterminedError
 from flaredb.local import cluster as local
-from flaredb.recipes.lease import Lease
 from flaredb.status.pd_http import Pd
 
 VICTIMS = ("store", "PD")

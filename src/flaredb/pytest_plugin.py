@@ -19,8 +19,8 @@ except ImportError:
     _asyncio_fixture = pytest.fixture  # type: ignore[assignment]
 
 if TYPE_CHECKING:
+    from flaredb._sync.database.database import Database
     from flaredb.client.database.aio_database import Database as AsyncDatabase
-    from flaredb.client.database.sync_database import Database
     from flaredb.client.raw.sync_client import Client
     from flaredb.testing.cluster import Cluster
     from flaredb.testing.memory_database import AsyncMemoryDatabase, MemoryDatabase
@@ -45,7 +45,7 @@ def flaredb_cluster(flaredb_session_cluster: Cluster) -> Cluster:
 @pytest.fixture
 def flaredb_client(flaredb_cluster: Cluster) -> Iterator[Client]:
     """A synchronous client of ``flaredb_cluster``; all keys are removed first."""
-    from flaredb.client.database.sync_database import Database
+    from flaredb._sync.database.database import Database
 
     with flaredb_cluster.connect() as client:
         for cf in ("default", "lock", "write"):
@@ -57,7 +57,7 @@ def flaredb_client(flaredb_cluster: Cluster) -> Iterator[Client]:
 @pytest.fixture
 def flaredb_database(flaredb_cluster: Cluster) -> Iterator[Database]:
     """The database of ``flaredb_cluster``, as ``flaredb.open`` gives it; all its keys are removed first."""
-    from flaredb.client.database.sync_opening import open
+    from flaredb._sync.database.opening import open
 
     with open(flaredb_cluster.url) as database:
         database.delete_range(everything=True, timeout=30)

@@ -13,7 +13,7 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-from flaredb.numpy_scalars import python_scalar
+from flaredb.support.numpy_scalars import python_scalar
 
 __all__ = ["Key", "pack", "prefix_range", "unpack"]
 

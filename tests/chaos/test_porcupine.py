@@ -14,10 +14,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from flaredb._sync.tables import reads as sync_reads
 from flaredb.client.core.steps import Wait
 from flaredb.client.core.txn.reads import single_lists
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
-from flaredb.client.tables import sync_reads
 from flaredb.local.waiting import wait_until
 from flaredb.model.keys import encode_memcomparable
 from flaredb.testing import Cluster

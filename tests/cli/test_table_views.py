@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 import pytest
 
+from flaredb._sync.tables.names import find_tables
+from flaredb._sync.txn.transaction import Snapshot
 from flaredb.client.tables import aio_names
-from flaredb.client.tables.sync_names import find_tables
-from flaredb.client.txn.sync_transaction import Snapshot
 from flaredb.testing import MemoryDatabase
 from flaredb.tuples import pack
 from tests.cli.rig import run

@@ -116,7 +116,7 @@ def test_the_hints_of_the_api_and_of_what_it_returns_are_types():
             part for hint in hints.values() for part in parts_of(hint) if isinstance(part, str | typing.ForwardRef)
         ]
         left += filter(is_own, parts_of(hints.get("return")))
-    assert not failed, "\n".join(["see flaredb.lazy_types:", *failed])
+    assert not failed, "\n".join(["see flaredb.support.lazy_types:", *failed])
     assert len(seen) > 800
 
 

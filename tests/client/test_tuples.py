@@ -16,8 +16,8 @@ from flaredb import codecs
 from flaredb.errors import CodecError
 from flaredb.model.keys import parse_key, parse_key_list
 from flaredb.model.notation import shown, shown_key
+from flaredb.model.tuple_notation import _format
 from flaredb.testing import AsyncMemoryDatabase, MemoryClient, MemoryDatabase
-from flaredb.tuple_notation import _format
 from flaredb.tuples import pack, prefix_range, unpack
 
 FLOATS = [0.0, -0.0, 1.0, -1.0, 5e-324, -5e-324, 1.7e308, math.inf, -math.inf, math.nan, -math.nan]

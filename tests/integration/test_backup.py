@@ -17,10 +17,10 @@ from unittest.mock import patch
 import pytest
 
 from flaredb import Database
+from flaredb._sync.txn.transaction import Transaction
 from flaredb.backup.create import Options, _Copy, create_backup
 from flaredb.backup.manifest import Manifest, backup_ids, find_backup
 from flaredb.backup.storage import open_storage
-from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.local.waiting import pause, wait_until
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.ids import StoreId

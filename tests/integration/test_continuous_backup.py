@@ -6,10 +6,10 @@ import sys
 
 import pytest
 
+from flaredb._sync.database.database import Database
 from flaredb.backup.manifest import backup_ids
 from flaredb.backup.storage import open_storage
 from flaredb.backup.windows import find_windows
-from flaredb.client.database.sync_database import Database
 from flaredb.local.waiting import wait_until
 from flaredb.status.pd_http import Pd
 from flaredb.testing import Cluster

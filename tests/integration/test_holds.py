@@ -6,8 +6,8 @@ import re
 
 import pytest
 
+from flaredb._sync.database.database import Database
 from flaredb.client.core.txn.resolving.old_locks import walk_locks
-from flaredb.client.database.sync_database import Database
 from flaredb.client.txn.cores import txn_core
 from flaredb.errors import ConflictError, RequestRefusedError, SnapshotTooOldError
 from flaredb.local.waiting import wait_until

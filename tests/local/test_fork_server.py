@@ -17,7 +17,7 @@ from flaredb.local import fork_client as forked
 from flaredb.local.fork_client import UNKNOWN_STATUS, ForkedProcess, ForkServerClient
 from flaredb.local.processes import Child, ChildFailed, Processes
 from flaredb.local.waiting import wait_until
-from flaredb.parent import REQUEST_BYTES_MAX
+from flaredb.support.parent import REQUEST_BYTES_MAX
 from tests.patience import HANG_S
 from tests.ports import pd_port
 

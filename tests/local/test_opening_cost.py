@@ -69,7 +69,7 @@ def test_opening_loads_no_slow_library(tmp_path):
         (servers, 35, {"cryptography", "aiohttp", "http.client", "flaredb.client.runtime.driver"}),
     ):
         assert unwanted & set(report["modules"]) == set()
-        assert report["dataclasses"] <= dataclasses_max, "use flaredb.lazy_dataclasses"
+        assert report["dataclasses"] <= dataclasses_max, "use flaredb.support.lazy_dataclasses"
 
 
 def test_the_servers_know_whom_their_certificates_name_without_reading_them(tmp_path):

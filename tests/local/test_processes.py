@@ -17,7 +17,7 @@ from tests.patience import HANG_S
 READY = (
     "import json, os, sys, signal\n"
     "from flaredb.server.ready_file import write_ready_file\n"
-    "from flaredb.parent import end_with_parent\n"
+    "from flaredb.support.parent import end_with_parent\n"
     "end_with_parent()\n"
     "print('serving', flush=True)\n"
     "write_ready_file(sys.argv[1], address='127.0.0.1:1', store_id=7)\n"

@@ -165,7 +165,7 @@ def test_every_module_that_guesses_has_situations():
     guessing = {file.name for file in files if re.search(r"\._write_if\(", file.read_text())}
     guessing.remove("row_writes.py")  # the tests of the import disturb its guess
     of_recipes = {"database_jobs.py", "database_claims.py", "cache.py"}
-    assert guessing == {"aio_writes.py", "sync_writes.py", "aio_database.py", "sync_database.py", *of_recipes}
+    assert guessing == {"aio_writes.py", "writes.py", "aio_database.py", "database.py", *of_recipes}
 
 
 def test_a_wrong_guess_waits_for_only_one_try_in_a_region_that_is_silent():

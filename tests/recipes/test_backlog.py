@@ -2,8 +2,8 @@
 
 import pytest
 
+from flaredb._sync.recipes.line import LineWait
 from flaredb.recipes import Lock, Queue
-from flaredb.recipes.line import LineWait
 from tests.marks import nightly_after
 
 pytestmark = pytest.mark.thorough
@@ -53,7 +53,7 @@ def pile_up(queue, state, count):
 
 @pytest.mark.parametrize("state", nightly_after(2, ["waiting", "taken", "delayed", "dead", "done"]))
 def test_a_claim_reads_the_same_whatever_the_backlog(rig, state, monkeypatch):
-    monkeypatch.setattr("flaredb.recipes.raw_jobs.SWEEP_JOBS", 20)
+    monkeypatch.setattr("flaredb._sync.recipes.raw_jobs.SWEEP_JOBS", 20)
 
     def new_queue():
         return Queue(rig.db, b"q/", deadline=100_000, tries_max=1)

@@ -11,8 +11,8 @@ LETTERS = [b"%02d" % number for number in range(20)]
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
     """Their length follows the speed of the machine."""
-    monkeypatch.setattr("flaredb.recipes.database_claims.CHECK_PAUSES", 0)
-    monkeypatch.setattr("flaredb.recipes.database_claims.SLOW_CHECK_S", HANG_S)
+    monkeypatch.setattr("flaredb._sync.recipes.database_claims.CHECK_PAUSES", 0)
+    monkeypatch.setattr("flaredb._sync.recipes.database_claims.SLOW_CHECK_S", HANG_S)
 
 
 def new_queue(shop):
@@ -39,7 +39,7 @@ def test_a_worker_that_would_wait_finds_them(shop):
 
 @pytest.mark.thorough
 def test_a_worker_that_is_never_idle_finds_them(shop, monkeypatch):
-    monkeypatch.setattr("flaredb.recipes.database_claims.SWEEP_S", 0)
+    monkeypatch.setattr("flaredb._sync.recipes.database_claims.SWEEP_S", 0)
     shop.db.put_many(lost_jobs(shop))
     queue = new_queue(shop)
     for _ in range(30):

@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 import pytest
 
 from flaredb import codecs
+from flaredb._sync.recipes.database_jobs import SLOW_COMMIT_BYTES
 from flaredb.errors import CodecError
 from flaredb.recipes import Cache, Counter, Election, LeaseLostError, Lock, Queue, RateLimiter, Semaphore, aio
-from flaredb.recipes.database_jobs import SLOW_COMMIT_BYTES
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 
 

@@ -4,8 +4,9 @@ import contextlib
 
 import pytest
 
+from flaredb._sync.recipes import database_jobs
 from flaredb.errors import ConflictError
-from flaredb.recipes import Counter, LeaseLostError, Lock, Queue, Semaphore, database_jobs
+from flaredb.recipes import Counter, LeaseLostError, Lock, Queue, Semaphore
 from flaredb.testing import MemoryClient, MemoryDatabase
 from tests.patience import HANG_S
 

@@ -7,9 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from flaredb._sync.recipes import lease
 from flaredb.client.runtime import clock
 from flaredb.errors import UndeterminedError
-from flaredb.recipes import Lock, Semaphore, aio, lease, validity
+from flaredb.recipes import Lock, Semaphore, aio, validity
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.testing import AsyncMemoryDatabase
 from tests.patience import HANG_S

@@ -8,8 +8,9 @@ from random import Random
 
 import pytest
 
-from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, database_claims
-from flaredb.recipes.lease import Lease
+from flaredb._sync.recipes import database_claims
+from flaredb._sync.recipes.lease import Lease
+from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore
 from flaredb.txn import taking
 from flaredb.txn.clauses import TAKEN_BYTES_MAX
 from tests.client.core.txn.cluster.test_expiry import Clock
@@ -28,7 +29,7 @@ LOOK = ["timestamp", "KvScan"]
 def clock(monkeypatch):
     clock = Clock()
     for module in ("calls", "database_claims", "queue"):
-        monkeypatch.setattr(f"flaredb.recipes.{module}.now_s", lambda: clock.now)
+        monkeypatch.setattr(f"flaredb._sync.recipes.{module}.now_s", lambda: clock.now)
     monkeypatch.setattr(database_claims.random, "SystemRandom", lambda seeds=itertools.count(): Random(next(seeds)))
     return clock
 

@@ -11,7 +11,7 @@ from flaredb.backup.histories import History
 from flaredb.backup.storage import open_storage
 from flaredb.backup.succession import acknowledge
 from flaredb.model.errors import FlareDBError
-from flaredb.parent import end_with_parent
+from flaredb.support.parent import end_with_parent
 
 if __name__ == "__main__":
     end_with_parent()

@@ -11,7 +11,7 @@ from flaredb.backup.manifest import backup_ids, new_id
 from flaredb.backup.ownership import OwnedStorage
 from flaredb.backup.storage import open_storage
 from flaredb.model.errors import FlareDBError
-from flaredb.parent import end_with_parent
+from flaredb.support.parent import end_with_parent
 from flaredb.wire.pd_states import BackupWriter
 
 

@@ -88,8 +88,8 @@ def _serve(path: str, labels: str, processes: int | str | None = None) -> int:
     from flaredb.local.growing import commands_of
     from flaredb.local.node_members import follow_members
     from flaredb.local.supervisor import keep_running
-    from flaredb.parent import end_with_parent
     from flaredb.server.observe.logs import setup_logging
+    from flaredb.support.parent import end_with_parent
 
     directory = Directory(path, create=False)
     if not directory.cluster:

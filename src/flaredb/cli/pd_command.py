@@ -65,8 +65,8 @@ def pd(context: click.Context, /, config: Path | None, **flags: Any) -> int:
     from flaredb.cli.flags import labels, tables_of
     from flaredb.cli.serving import serve
     from flaredb.cli.startup import begin_server
-    from flaredb.parent import end_with_parent
     from flaredb.server.settings.settings import load_pd_settings
+    from flaredb.support.parent import end_with_parent
 
     begin_server()
     flags["labels"] = labels(flags["labels"])

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from flaredb.parent import PROCESSES_VARIABLE, end_with_parent
+from flaredb.support.parent import PROCESSES_VARIABLE, end_with_parent
 
 PLACES = {
     "pd_endpoints": "pd.endpoints",

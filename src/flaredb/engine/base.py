@@ -24,10 +24,10 @@ from math import inf
 from types import TracebackType
 from typing import ClassVar, Final, Protocol, Self
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.exits import EXIT_ENGINE_FAILED, EXIT_STATE_CORRUPT
 from flaredb.model.space import DiskSpace
+from flaredb.support.lazy_dataclasses import dataclass
 
 CF_DEFAULT: Final = "default"
 CF_LOCK: Final = "lock"

@@ -15,7 +15,7 @@ from math import inf
 from threading import Thread
 from typing import Any
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 LOADING_DIRECTORY = "loading"
 

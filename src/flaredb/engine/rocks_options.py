@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 _MIB = 1024 * 1024
 _KEPT_BYTES_MIN = 32 * _MIB

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 _FILE_LINE = re.compile(r"^\s*(\d+):\d+\[", re.MULTILINE)
 _POSITION_BYTES = 8

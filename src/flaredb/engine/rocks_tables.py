@@ -13,7 +13,7 @@ from typing import Any
 
 from flaredb.engine.base import RangeReader, Reader, ScanPlace, TooManyDeleted
 from flaredb.engine.rocks_size import file_numbers
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 ALIVE_SHARE_MIN = 2 / 3
 """A file of which less is alive is worth a compaction."""

@@ -12,11 +12,12 @@ from datetime import timedelta
 from typing import Any, Literal, cast
 
 import flaredb
+from flaredb._sync.calls.data import SyncWrites
+from flaredb._sync.views import view as sync_view
 from flaredb.client.calls.aio_data import AsyncWrites
-from flaredb.client.calls.sync_data import SyncWrites
 from flaredb.client.core.limits import in_seconds
 from flaredb.client.directory.naming import path_of
-from flaredb.client.views import aio_view, sync_view
+from flaredb.client.views import aio_view
 from flaredb.integrations import typed_json
 from flaredb.integrations.session_ids import without_ids
 from flaredb.values.nesting import is_deep_json

@@ -24,14 +24,14 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 import flaredb
-from flaredb.client.calls.sync_data import SyncWrites
+from flaredb._sync.calls.data import SyncWrites
+from flaredb._sync.database.database import Database
+from flaredb._sync.raw.calls import SyncCalls
+from flaredb._sync.txn.transaction import Transaction
 from flaredb.client.core.errors import partial_write
 from flaredb.client.core.limits import in_seconds
 from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.naming import is_spelled_as_path, path_of
-from flaredb.client.raw.sync_calls import SyncCalls
-from flaredb.client.txn.sync_transaction import Transaction
 from flaredb.errors import ClientError, NotSupportedError
 from flaredb.integrations import typed_json
 from flaredb.integrations.session_ids import without_ids

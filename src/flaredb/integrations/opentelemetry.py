@@ -37,17 +37,27 @@ from flaredb.integrations.call_spans import TRANSACTIONS, CallSpan, TracedPlan
 _Method = Callable[..., Any]
 
 _CLASSES = {
-    "client.raw.aio_client": ("Client",),
-    "client.database.aio_database": ("Database",),
-    "client.txn.aio_transaction": ("Transaction", "Snapshot"),
-    "client.views.aio_view": ("View",),
-    "client.views.aio_transaction": ("TypedTransaction", "TypedSnapshot"),
-    "client.tables.aio_table": ("Table",),
-    "client.tables.aio_updates": ("IndexWrites",),
+    "aio": (
+        "Client",
+        "Database",
+        "Transaction",
+        "Snapshot",
+        "View",
+        "TypedTransaction",
+        "TypedSnapshot",
+        "Table",
+        "IndexWrites",
+    ),
     "recipes.aio": ("Counter", "Election", "Job", "Lock", "Queue", "RateLimiter", "Semaphore"),
     "recipes.aio.cache": ("Cached",),
 }
 """The public coroutines and scans of these classes are traced, and those of their synchronous twins."""
+_TWINS = {
+    "aio": "flaredb",
+    "recipes.aio": "flaredb.recipes",
+    "recipes.aio.cache": "flaredb._sync.recipes.cache",
+    "client.views.aio_calls": "flaredb._sync.views.calls",
+}
 
 _SCANS = ("scan", "scan_with_expiry", "keys", "values", "items")
 _UNTRACED = ("close", "run")
@@ -94,7 +104,7 @@ def _replacements(tracer: Tracer) -> Iterator[tuple[type, str, Callable[[_Method
                     yield from ((cls, name, partial(_traced_block, tracer)) for cls in twins)
                 elif iscoroutinefunction(method):
                     yield from ((cls, name, partial(_traced_call, tracer, prefix + name)) for cls in twins)
-    for cls, name in zip(_twins("client.txn.aio_transaction", "Transaction"), ("__aexit__", "__exit__"), strict=True):
+    for cls, name in zip(_twins("aio", "Transaction"), ("__aexit__", "__exit__"), strict=True):
         yield cls, name, _ending_block
     for cls in _twins("recipes.aio", "Lock"):
         yield cls, "_acquire", partial(_traced_call, tracer, "Lock.acquire")  # as an election calls it
@@ -109,8 +119,7 @@ def _replacements(tracer: Tracer) -> Iterator[tuple[type, str, Callable[[_Method
 
 
 def _twins(module: str, name: str) -> list[type]:
-    twin = module.replace(".aio_", ".sync_").replace(".aio", "")
-    return [getattr(import_module(f"flaredb.{each}"), name) for each in (module, twin)]
+    return [getattr(import_module(each), name) for each in (f"flaredb.{module}", _TWINS[module])]
 
 
 # ---------------------------------------------------------------- calls

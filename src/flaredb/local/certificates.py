@@ -6,10 +6,10 @@ import shlex
 import ssl
 from pathlib import Path
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.local.ports import HOST
 from flaredb.security.rights import Owner
 from flaredb.security.tls import TlsFiles
+from flaredb.support.lazy_dataclasses import dataclass
 
 CLIENT_NAME = "operator"
 """The name of the client certificate: its owner may give orders to PD."""

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from flaredb.parent import REQUEST_BYTES_MAX
+from flaredb.support.parent import REQUEST_BYTES_MAX
 
 CAN_FORK = sys.platform == "linux"
 """On other systems, system libraries may not survive a fork."""

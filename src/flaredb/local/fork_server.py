@@ -9,7 +9,7 @@ objects, one in a packet:
     answers  {"id": 1, "pid": 4711}, and once it has ended {"id": 1, "status": 0}; -n: by signal n
 
 Forking is safe only while the process has a single thread, so nothing here may start another. The fork server ends when
-its client does, and so do the servers (:mod:`flaredb.parent`).
+its client does, and so do the servers (:mod:`flaredb.support.parent`).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from flaredb.parent import REQUEST_BYTES_MAX
+from flaredb.support.parent import REQUEST_BYTES_MAX
 
 SERVER_MODULES = (
     "flaredb.cli.flags",

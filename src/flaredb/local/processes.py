@@ -2,7 +2,7 @@
 
 Each child writes its output to a log file and, once it serves, a ready file (server/ready_file.py). Children have
 process groups of their own, so that Ctrl-C reaches this process only, which then stops them. Through a pipe they notice
-the end of this process (flaredb/parent.py).
+the end of this process (support/parent.py).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import IO, Any
 from flaredb.local.fork_client import CAN_FORK, ForkedProcess, ForkServerClient
 from flaredb.local.waiting import wait_until
 from flaredb.model.errors import PORT_IN_USE, FlareDBError
-from flaredb.parent import PARENT_FD_VARIABLE, PROCESSES_VARIABLE
+from flaredb.support.parent import PARENT_FD_VARIABLE, PROCESSES_VARIABLE
 
 LOG_LINES_SHOWN = 15
 LOG_BYTES_SHOWN = 64 * 1024

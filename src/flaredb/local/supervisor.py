@@ -13,8 +13,8 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import NamedTuple
 
 from flaredb.model.exits import REMOVED_FILE
-from flaredb.parent import PARENT_FD_VARIABLE
 from flaredb.rpc.log_event import log_event
+from flaredb.support.parent import PARENT_FD_VARIABLE
 
 PAUSE_S_MIN, PAUSE_S_MAX = 1.0, 60.0
 """Between the end of a process and its next start. It doubles while processes end within PAUSE_S_MAX."""
@@ -53,7 +53,7 @@ async def keep_running(commands: Sequence[Command]) -> int:
 
 
 class _Group:
-    """The processes that run now. They end with this process, however it ends (flaredb/parent.py)."""
+    """The processes that run now. They end with this process, however it ends (support/parent.py)."""
 
     def __init__(self) -> None:
         self._running: dict[int, asyncio.subprocess.Process] = {}

@@ -30,7 +30,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 TOLERANCE_MS = 1_000
 """Clocks that differ by no more than this agree. A smaller step of the local clock is no jump."""

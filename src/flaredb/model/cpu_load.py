@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
+from flaredb.support.lazy_dataclasses import dataclass
 
 PERIOD_MS, WINDOW_MS = 1_500, 6_000
 """A store measures its load in periods, and a report covers the last ones. A busy store reports after each."""

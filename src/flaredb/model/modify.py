@@ -12,8 +12,8 @@ from __future__ import annotations
 import re
 from enum import IntEnum
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import ENTRY_SIZE_BYTES_MAX
+from flaredb.support.lazy_dataclasses import dataclass
 
 VALUE_SIZE_BYTES_MAX = ENTRY_SIZE_BYTES_MAX
 """Largest value that appending can make. Log entries and snapshots carry a value in one piece."""

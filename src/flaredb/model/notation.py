@@ -47,7 +47,7 @@ def readable_key(key: bytes, *, alone: bool = False, bound: bool = False) -> str
         elif is_raw or (not alone and (" " in text or "," in text or text[0] in "'\"")):
             text = format_key(head) if "'" in text or "\\" in text else f"'{text}'"
     elif bound and not text.endswith(")"):
-        from flaredb.tuple_notation import format_cut_key
+        from flaredb.model.tuple_notation import format_cut_key
 
         text = format_cut_key(head) or text
     return "raw " * is_raw + text + "..." * (head != key)
@@ -89,6 +89,6 @@ def shown_key(key: bytes) -> str:
     text = shown(key)
     if not text.startswith(MARKS):
         return format_key(key) if is_description(text) else text
-    from flaredb.tuple_notation import format_tuple_key  # here, because it takes milliseconds to load
+    from flaredb.model.tuple_notation import format_tuple_key  # here, because it takes milliseconds to load
 
     return format_tuple_key(key) or text

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from enum import IntEnum, StrEnum
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Peer, Region, RegionEpoch
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 class ChangeKind(IntEnum):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import Peer, Region
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 class Cause(StrEnum):

@@ -7,8 +7,8 @@ from collections.abc import Container
 from enum import IntEnum
 from itertools import pairwise
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 class PeerRole(IntEnum):

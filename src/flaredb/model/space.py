@@ -11,7 +11,7 @@ sizes engine/rocks_space.py computes:
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 TOO_FULL = "is too full for a snapshot"
 """Part of a refusal that may be repeated every second for days, and so is logged rarely."""

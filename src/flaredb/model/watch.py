@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import field
 from typing import ClassVar
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.region import FORCED_CONF_VER_STEP, RegionEpoch
+from flaredb.support.lazy_dataclasses import dataclass
 
 Position = tuple[int, int, int]
 """(version of the region's epoch, log index, number within the log entry) of the next change to be seen.

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import GIB
 from flaredb.store.config import StoreConfig
 from flaredb.store.settings import FlowControlConfig
+from flaredb.support.lazy_dataclasses import dataclass
 
 _SPREAD_TICKS_MIN = 4
 """Least random part of the election timeout, in ticks. It makes split votes rare."""

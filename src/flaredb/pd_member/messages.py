@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.pd.cluster.messages import Answer, Called
 from flaredb.pd.cluster.messages import Fatal as PdFatal
 from flaredb.pd.cluster.messages import Note as PdNote
 from flaredb.pd.cluster.schedule_messages import SendOrder
 from flaredb.store import messages as store
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.pd_members import MemberRecord
 
 

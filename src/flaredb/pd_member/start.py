@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from random import Random
 
 from flaredb.engine.base import CF_DEFAULT, CF_META, Engine
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.keys import BOOTSTRAP_MARKER_KEY, STORE_IDENT_KEY
@@ -22,6 +21,7 @@ from flaredb.pd.cluster.state import IDENT_KEY, ROWS_END
 from flaredb.store.replicas.bootstrap import is_bootstrapped, write_region
 from flaredb.store.replicas.lifecycle import read_tombstone
 from flaredb.store.replication.raft_storage import write_initial_state
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.pd_members import LocalMember, decode_local_member, encode_local_member
 
 REGION_ID = RegionId(1)

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from flaredb.numpy_scalars import python_scalar
+from flaredb.support.numpy_scalars import python_scalar
 from flaredb.values import NESTING_MAX
 from flaredb.values.comparing import LEAVES, Difference, class_of, field_names, is_equal, zone_of
 from flaredb.values.formats import TIMES, to_builtin, with_offsets

@@ -11,8 +11,8 @@ from contextvars import ContextVar, copy_context
 from threading import Event as Event
 from typing import Any
 
-from flaredb.client.database.sync_database import Database
-from flaredb.client.raw.sync_calls import SyncCalls
+from flaredb._sync.database.database import Database
+from flaredb._sync.raw.calls import SyncCalls
 from flaredb.client.runtime.clock import now_s
 from flaredb.client.runtime.forks import fork_error
 from flaredb.client.runtime.green_threads import caller_id as caller_id

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import KIB, MIB
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,6 @@ from functools import cached_property
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import (
     NO_PROCESS,
     NodeState,
@@ -51,6 +50,7 @@ from flaredb.rpc.pd_leader import AdvisedEndpoints, MovingEndpoints, PdLeader
 from flaredb.rpc.pd_release import check_release
 from flaredb.rpc.pd_search import Membership
 from flaredb.security.tls import NO_TLS, Tls
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.convert import region_to_pb, store_from_pb, store_to_pb
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, PLAIN
 from flaredb.wire.http2 import Status

@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.security.files import replacing
+from flaredb.support.lazy_dataclasses import dataclass
 
 CA_CERT, CA_KEY = "ca.crt", "ca.key"
 NODE = "node"

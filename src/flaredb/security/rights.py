@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from enum import Flag, auto
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 class Right(Flag):

@@ -13,8 +13,8 @@ from dataclasses import field
 from functools import lru_cache
 from typing import Any
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
+from flaredb.support.lazy_dataclasses import dataclass
 
 ALPN = ["http/1.1", "h2"]
 """Protocols that a server selects, the preferred first. gRPC clients offer only h2, and refuse a server that does not

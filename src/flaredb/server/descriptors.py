@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import resource
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 LIMIT_MAX = 1 << 20
 _LOWER_LIMITS = (65_536, 10_240)

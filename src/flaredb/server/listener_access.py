@@ -15,11 +15,11 @@ from functools import lru_cache
 from hmac import compare_digest
 from typing import Any, NamedTuple, cast
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.rpc.local_socket import LOOPBACK, PASSWORD_BYTES, LocalSocket, is_same_user
 from flaredb.security.rights import AllowLists, Caller, Owner, Right
 from flaredb.security.tls import HANDSHAKE_SECONDS, NO_TLS, Tls
 from flaredb.server.handshakes import Handshakes
+from flaredb.support.lazy_dataclasses import dataclass
 
 MakeProtocol = Callable[[Right], asyncio.BaseProtocol]
 """Makes the protocol of a connection whose client has these rights."""

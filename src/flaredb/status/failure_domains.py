@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.survival import failures_survived, failures_survived_at_best
 from flaredb.status.facts import ClusterFacts, PdMemberFacts, RegionFacts, StoreFacts
 from flaredb.status.words import count, listed, some_regions
+from flaredb.support.lazy_dataclasses import dataclass
 
 NAMED_MAX = 3
 

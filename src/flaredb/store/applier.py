@@ -10,7 +10,6 @@ from collections.abc import Callable
 from typing import Any
 
 from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
     Operation,
     Request,
@@ -36,6 +35,7 @@ from flaredb.store.watches.history import PARTS, History, drop_outdated
 from flaredb.store.watches.record import apply_record
 from flaredb.store.writes.long_write import OPERATION_BYTES_MIN, BegunWrite, begin_long_write
 from flaredb.store.writes.rows import Result, RowWriter
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.entries import (
     COMPACT_LOG,
     COMPARE,

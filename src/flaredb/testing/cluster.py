@@ -11,10 +11,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Unpack
 
-from flaredb.lazy_types import lazy_types
 from flaredb.local.plan import with_kind_ports
 from flaredb.model.errors import FlareDBError
 from flaredb.model.keys import decode_memcomparable, encode_memcomparable
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.options import ConnectOptions
@@ -277,7 +277,7 @@ class Cluster:
 
     def _is_database_key(self, key: bytes) -> bool:
         """Stores may be down, so they are asked only if it matters. Without their answer, the bounds decide."""
-        from flaredb.client.database.sync_database import Database
+        from flaredb._sync.database.database import Database
 
         low, high = sorted((key, encode_memcomparable(key)))
         starts = (region.meta.start_key for region in self._running().regions(PD_PATIENCE_S))

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from flaredb._sync.database import database as sync_database
 from flaredb.client.core.limits import ClientOptions
-from flaredb.client.database import aio_database, sync_database
+from flaredb.client.database import aio_database
 from flaredb.client.database.isolation import Isolation
 from flaredb.testing.memory import AsyncMemoryClient, MemoryClient, MemoryStore
 

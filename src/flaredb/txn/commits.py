@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, ScanLock
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Operation
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.answers import WriteAnswer
 
 

@@ -12,8 +12,8 @@ from dataclasses import field
 
 from msgspec.structs import replace
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import PUT, TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import Op
 from flaredb.txn.effects import put_lock, roll_back

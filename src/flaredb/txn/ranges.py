@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.grants import Prefixes
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock
 from flaredb.txn.confined import bounds_of
 from flaredb.txn.garbage import read_rows

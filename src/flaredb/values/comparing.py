@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from flaredb.numpy_scalars import python_scalar
+from flaredb.support.numpy_scalars import python_scalar
 from flaredb.tuples import pack
 
 LEAVES = frozenset({str, int, float, bool, bytes, type(None), datetime, date, UUID, Decimal})

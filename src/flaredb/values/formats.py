@@ -13,7 +13,7 @@ from typing import Any, get_args
 
 import msgspec
 
-from flaredb.numpy_scalars import python_scalar
+from flaredb.support.numpy_scalars import python_scalar
 from flaredb.values.changes import changes
 from flaredb.values.comparing import field_names
 from flaredb.values.declared import declared_type

@@ -30,7 +30,6 @@ from typing import Annotated, Any, ClassVar
 
 import msgspec
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
     CHANGE_SPANS,
     COMPARE_AND_SWAP,
@@ -50,6 +49,7 @@ from flaredb.model.keys import whole_key
 from flaredb.model.modify import Action
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
 from flaredb.model.region import Peer, RegionEpoch
+from flaredb.support.lazy_dataclasses import dataclass
 
 WRITE = 1
 COMPACT_LOG = 2

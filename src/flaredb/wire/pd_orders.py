@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.orders import (
     ChangeKind,
@@ -14,6 +13,7 @@ from flaredb.model.orders import (
     SplitPolicy,
     TransferLeader,
 )
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.convert import (
     epoch_from_pb,
     epoch_to_pb,

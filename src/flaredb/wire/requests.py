@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple, final
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import (
     CLIENT_CFS,
     COMPARE_AND_SWAP,
@@ -37,6 +36,7 @@ from flaredb.model.errors import OTHER_CLUSTER, TTL_FAMILY, FlareDBError, Invali
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.model.notation import readable_key, readable_range
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.long_writes import add_part
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 

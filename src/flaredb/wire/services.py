@@ -11,7 +11,7 @@ from typing import Any, Literal
 from google.protobuf.descriptor import FileDescriptor, MethodDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.pb import etcdserverpb_pb2, keyspacepb_pb2, pdpb_pb2, tikvpb_pb2
 
 FORWARDED_HOST = "pd-forwarded-host"

@@ -17,8 +17,8 @@ import pytest
 
 import flaredb
 from flaredb import aio
+from flaredb._sync.raw.calls import SyncCalls
 from flaredb.client.raw.aio_calls import AsyncCalls
-from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.errors import BusyError, ClosedError, ConnectionError, TimeoutError, WrongLoopError
 from flaredb.testing import AsyncMemoryClient, Cluster, MemoryClient
 from tests.patience import HANG_S

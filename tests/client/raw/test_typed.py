@@ -11,8 +11,8 @@ import pytest
 
 import flaredb
 from flaredb import codecs
+from flaredb._sync.raw.typed import TypedClient
 from flaredb.client.raw.aio_typed import AsyncTypedClient
-from flaredb.client.raw.sync_typed import TypedClient
 from flaredb.errors import CodecError
 from flaredb.testing import AsyncMemoryClient, MemoryClient
 

@@ -14,6 +14,7 @@ import pytest
 
 import flaredb
 from flaredb import aio
+from flaredb._sync.recipes import lease
 from flaredb.client.core.txn.commit import protocol
 from flaredb.client.core.txn.state import transaction
 from flaredb.client.runtime import runner
@@ -21,7 +22,7 @@ from flaredb.client.runtime.plan_driver import PlanRun
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.errors import ClosedError
 from flaredb.local.waiting import wait_until
-from flaredb.recipes import Lock, Semaphore, lease
+from flaredb.recipes import Lock, Semaphore
 from flaredb.rpc.kv import KvLink
 from flaredb.txn.commands import PessimisticLock, Prewrite
 from tests.client.runtime.test_reentrance import blocked

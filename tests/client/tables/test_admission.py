@@ -11,7 +11,7 @@ from enum import Enum
 import pytest
 
 from flaredb import Each, Unique
-from flaredb.client.tables import sync_admission
+from flaredb._sync.tables import admission as sync_admission
 from flaredb.errors import CodecError, ConflictError, IndexNotReadyError, KeyExistsError, TableError, UniqueError
 from flaredb.testing import AsyncMemoryDatabase
 from tests.client.tables.test_contract import AWARE, NAIVE, program, stored_fields

@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import flaredb
-from flaredb.client.tables import sync_deletes
+from flaredb._sync.tables import deletes as sync_deletes
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 from flaredb.tuples import pack
 from tests.client.tables.issues import MONDAY, declare, issue, numbers

@@ -257,7 +257,7 @@ def test_two_programs_share_a_rewrite(db, old):
 
 
 def test_a_program_leaves_a_job_to_another_for_as_long_as_that_advances_it(db, old, monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.sync_jobs.FOLLOW_MS", 1)
+    monkeypatch.setattr("flaredb._sync.tables.jobs.FOLLOW_MS", 1)
     own = []
 
     def other_goes_on(report):
@@ -366,7 +366,7 @@ def test_a_rewrite_moves_rows_to_keys_that_later_rows_give_up(db, move):
 def test_a_rewrite_refuses_to_move_too_many_rows_at_once_and_two_rows_to_one_key(db, old, monkeypatch):
     with pytest.raises(KeyExistsError, match="already has a row"):
         old.rewrite("collide", lambda found: replace(found, number=found.number or 5), batch=1)
-    monkeypatch.setattr("flaredb.client.tables.sync_jobs.MOVED_ROWS_MAX", 2)
+    monkeypatch.setattr("flaredb._sync.tables.jobs.MOVED_ROWS_MAX", 2)
     with pytest.raises(KeyExistsError, match="move them to unused keys first"):
         old.rewrite("move", lambda found: replace(found, number=found.number + 1), batch=1)
     assert list(old.scan()) == list(map(issue, range(6)))

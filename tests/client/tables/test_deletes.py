@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import pytest
 
+from flaredb._sync.tables import deletes as sync_deletes
 from flaredb.client.core import read_window
-from flaredb.client.tables import sync_deletes
 
 
 @dataclass

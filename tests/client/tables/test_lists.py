@@ -14,8 +14,8 @@ import pytest
 
 import flaredb
 from flaredb import Each, Unique
+from flaredb._sync.tables import matches as sync_matches
 from flaredb.client.core.steps import AskTxnPd
-from flaredb.client.tables import sync_matches
 from flaredb.client.txn.cores import txn_core
 from flaredb.model.cluster import RegionRoute
 from flaredb.model.keys import encode_memcomparable

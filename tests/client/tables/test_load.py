@@ -15,7 +15,7 @@ import pydantic
 import pytest
 
 import flaredb
-from flaredb.client.tables.sync_loading import Loading
+from flaredb._sync.tables.loading import Loading
 from flaredb.errors import CodecError, KeyTooLargeError, UniqueError
 
 
@@ -31,8 +31,8 @@ def table_of(db, kind):
 
 @pytest.mark.parametrize(("text", "sizes"), [("", [4, 4, 1]), ("x" * 600, [2, 2, 2, 2, 1])], ids=["rows", "bytes"])
 def test_a_batch_is_limited_in_rows_and_bytes(db, monkeypatch, text, sizes):
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 4)
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_BYTES", 1000)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_ROWS", 4)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_BYTES", 1000)
     notes, found, commit = db.table("notes", Note, key="id"), [], Loading._commit
     monkeypatch.setattr(Loading, "_commit", lambda self, rows: found.append(len(rows)) or commit(self, rows))
     assert notes.load((Note(n, text) for n in range(9)), ttl=3600) == 9
@@ -69,8 +69,8 @@ FLAWS = {
 @pytest.fixture(params=[2, 10_000], ids=["in files", "in memory"])
 def seats(request, db, monkeypatch):
     """A table that loads three rows at a time."""
-    for name in ("sync_loading.BATCH_ROWS", "sync_loading.CHECKED_ROWS"):
-        monkeypatch.setattr(f"flaredb.client.tables.{name}", 3)
+    for name in ("loading.BATCH_ROWS", "loading.CHECKED_ROWS"):
+        monkeypatch.setattr(f"flaredb._sync.tables.{name}", 3)
     for name in ("KEYS_IN_MEMORY", "BYTES_IN_MEMORY"):
         monkeypatch.setattr(f"flaredb.client.tables.pipeline.{name}", request.param)
     return db.table("seats", Seat, key="id", indexes={"guest": flaredb.Unique("guest")})

@@ -14,7 +14,7 @@ import pydantic
 import pytest
 
 from flaredb import Each, Unique
-from flaredb.client.tables import sync_admission
+from flaredb._sync.tables import admission as sync_admission
 from flaredb.client.tables.stored import Layout
 from flaredb.errors import CodecError, IndexNotReadyError, TableError, UniqueError
 from tests.client.tables.test_changes import one_batch

@@ -13,7 +13,7 @@ from uuid import uuid4
 import pytest
 
 import flaredb
-from flaredb.client.tables import sync_jobs
+from flaredb._sync.tables import jobs as sync_jobs
 from flaredb.errors import TableError
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore

@@ -63,14 +63,14 @@ def test_a_new_row_gets_defaults_and_needs_the_required_fields(users):
 
 
 def test_a_stored_row_is_kept_after_many_batches_of_new_ones(users, monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 50)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_ROWS", 50)
     users.load({"id": n, "email": str(n)} for n in range(200, 0, -1))
     assert (users.get(1), users.ttl(1) <= 900) == (replace(ADA, email="1"), True)
 
 
 @pytest.mark.parametrize("batch_rows", [1, 2, 100])
 def test_a_log_of_changes_has_one_result_wherever_batches_end(users, monkeypatch, batch_rows):
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", batch_rows)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_ROWS", batch_rows)
     users.load([{"id": n, "email": str(n)} for n in range(10, 20)])
     log = [{"id": 2, "email": "a", "credit": 1}, {"id": 2, "email": "b"}, {"id": 1, "credit": 3}, {"id": 1}]
     assert users.load(log, last_wins=True) == 4

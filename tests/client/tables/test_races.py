@@ -10,10 +10,10 @@ from itertools import count, product
 import pytest
 
 import flaredb
+from flaredb._sync.tables.rows import Rows
 from flaredb.client.core.steps import AskTxnStore
 from flaredb.client.core.txn.reads import read_leases
 from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.tables.sync_rows import Rows
 from flaredb.errors import ConflictError, TableError, UniqueError
 from flaredb.testing import Cluster, MemoryDatabase
 from flaredb.testing.memory import MemoryStore

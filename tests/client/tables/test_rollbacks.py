@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 import flaredb
-from flaredb.client.tables import sync_definition
+from flaredb._sync.tables import definition as sync_definition
 from flaredb.errors import CodecError, ConflictError, IndexNotReadyError, KeyTooLargeError, TableError, UniqueError
 from flaredb.testing import MemoryDatabase
 from flaredb.testing.memory import MemoryStore
@@ -55,7 +55,7 @@ def test_a_trial_counts_rows_and_entries_and_notices_an_index_of_other_fields(db
 
 
 def test_equal_hashes_are_no_duplicates(db, old, monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.sync_trial.hash", lambda _: 1, raising=False)
+    monkeypatch.setattr("flaredb._sync.tables.trial.hash", lambda _: 1, raising=False)
     assert in_cents(db, UPPER).check_upgrade()
 
 
@@ -153,7 +153,7 @@ def test_a_rollback_forgets_that_the_upgrades_were_saved(db, old):
 
 
 def test_batches_are_limited_in_bytes(db, monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.sync_jobs.BATCH_BYTES", 2000)
+    monkeypatch.setattr("flaredb._sync.tables.jobs.BATCH_BYTES", 2000)
     db.table("items", Euros, key="id").put_many(Euros(n, "x" * (1000 if n > 2 else 1), n) for n in range(8))
     table, reports = db.table("items", Euros, key="id", indexes={"price": "price"}), []
     table.build_indexes(progress=reports.append)

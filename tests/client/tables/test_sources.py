@@ -17,7 +17,7 @@ with_frames = pytest.mark.thorough
 
 @pytest.mark.parametrize("in_memory", [2, 100])
 def test_a_load_stops_before_a_row_replaces_an_earlier_one(db, monkeypatch, in_memory):
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 3)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_ROWS", 3)
     monkeypatch.setattr(pipeline, "KEYS_IN_MEMORY", in_memory)
     notes = db.table("notes", Note, key="id")
     for _ in range(2):  # stored rows do not count
@@ -200,7 +200,7 @@ def test_each_file_of_a_folder_has_its_own_columns_and_a_stranger_is_named(db, t
     assert (notes.load(tmp_path), list(notes.scan())) == (2, [Note(1), Note(2, "b")])
     (tmp_path / "c.txt").write_text("no Parquet")
     notes.drop()
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 1)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_ROWS", 1)
     with pytest.raises(ValueError, match=r"(?s)after 0 rows.*c\.txt|c\.txt.*after 0 rows"):
         notes.load(tmp_path)
 
@@ -242,7 +242,7 @@ def test_a_table_that_keeps_deleted_rows_is_refused_from_any_folder(db, tmp_path
 @with_frames
 @pytest.mark.parametrize("name", ["__HIVE_DEFAULT_PARTITION__", "x"])
 def test_a_partition_that_its_field_cannot_hold_is_refused_before_a_write(db, tmp_path, monkeypatch, name):
-    monkeypatch.setattr("flaredb.client.tables.sync_loading.BATCH_ROWS", 1)
+    monkeypatch.setattr("flaredb._sync.tables.loading.BATCH_ROWS", 1)
     write(tmp_path / "a=1" / "0.parquet", id=[1, 2])
     write(tmp_path / f"a={name}" / "0.parquet", id=[3])
     with pytest.raises(CodecError, match=r"column 'a': (in the name of a folder|null is not allowed)"):

@@ -152,7 +152,7 @@ def test_a_scan_does_not_meet_the_rows_again_that_its_transaction_moves(db):
 
 @pytest.mark.parametrize("limit", [None, 4])
 def test_a_scan_returns_each_row_once_that_its_transaction_moves_within_the_range(db, monkeypatch, limit):
-    monkeypatch.setattr("flaredb.client.tables.sync_reads.ROWS_AT_ONCE", 1)
+    monkeypatch.setattr("flaredb._sync.tables.reads.ROWS_AT_ONCE", 1)
     issues = declare(db)
     issues.put_many(
         [issue(0, labels=["b", "c"]), issue(1, labels=["d"]), issue(2, labels=["e"]), issue(3, labels=["f"])]

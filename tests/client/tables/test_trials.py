@@ -11,7 +11,8 @@ from uuid import UUID, uuid4
 import pytest
 
 import flaredb
-from flaredb.client.tables import sync_rows, sync_trial
+from flaredb._sync.tables import rows as sync_rows
+from flaredb._sync.tables import trial as sync_trial
 from flaredb.errors import CodecError, TableError, UniqueError
 from tests.client.tables.test_changes import one_batch
 from tests.client.tables.test_contract import (

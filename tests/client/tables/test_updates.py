@@ -24,7 +24,7 @@ class Item:
 
 @pytest.fixture
 def items(db, monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.sync_updates.BATCH_ROWS", 2)
+    monkeypatch.setattr("flaredb._sync.tables.updates.BATCH_ROWS", 2)
     table = db.table("items", Item, key="id", indexes={"state": ("state", "count"), "tags": flaredb.Each("tags")})
     table.put_many(Item(n, tags=["a", "b"]) for n in range(6))
     return table

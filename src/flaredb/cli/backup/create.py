@@ -21,10 +21,10 @@ from flaredb.cli.grammar import CommonCommand, Session, pass_session
 from flaredb.cli.kv.calls import Bounds, range_options
 from flaredb.cli.kv.progress import Progress
 from flaredb.model.units import parse_size_bytes
-from flaredb.parent import end_with_parent
 from flaredb.rpc.backup import BackupFailed
 from flaredb.rpc.pd import PdClient
 from flaredb.status.pd_http import PdRefused, PdUnreachable
+from flaredb.support.parent import end_with_parent
 
 
 @click.command("create", cls=CommonCommand)

@@ -12,7 +12,7 @@ import click
 from flaredb.cli.grammar import PrintingCommand, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.cli.server_command import parse_processes
-from flaredb.parent import PROCESSES_VARIABLE
+from flaredb.support.parent import PROCESSES_VARIABLE
 
 if TYPE_CHECKING:
     from flaredb.cli.config.kinds import Settings

@@ -1,4 +1,4 @@
-"""The reads and writes of bytes. ``sync_data.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""The reads and writes of bytes."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from flaredb.client.core.limits import Buffer, Timeout, scan_bounds
 from flaredb.client.core.results import Row, SwapResult
 from flaredb.client.core.scan_spec import ScanSpec, check_scan
 from flaredb.client.core.steps import Plan
-from flaredb.lazy_types import lazy_types
 from flaredb.model.modify import Action
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.core.operations import Operations

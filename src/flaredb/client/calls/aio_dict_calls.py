@@ -1,4 +1,4 @@
-"""pop and setdefault. ``sync_dict_calls.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""pop and setdefault."""
 
 from __future__ import annotations
 

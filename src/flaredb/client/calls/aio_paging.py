@@ -1,4 +1,4 @@
-"""The call that reads a page. ``sync_paging.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""The call that reads a page."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import ScanSpec, check_flag
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.pages import Page

@@ -1,4 +1,4 @@
-"""The asyncio scan iterator. ``sync_scan.py`` is its synchronous twin, generated: scripts/gen_sync_calls.py."""
+"""The asyncio scan iterator."""
 
 from __future__ import annotations
 

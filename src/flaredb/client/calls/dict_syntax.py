@@ -71,8 +71,8 @@ class AsMapping:
 
     def mapping(self) -> MutableMapping[bytes, bytes]:
         """All pairs as a MutableMapping, such as ``shelve`` needs. It has a ``len``, and is false if it is empty."""
+        from flaredb._sync.views.calls import TypedWrites
         from flaredb.client.views.coding import Coding  # here, because programs that store bytes need no views
-        from flaredb.client.views.sync_calls import TypedWrites
         from flaredb.codecs import binary
 
         return TypedWrites(self, Coding(binary())).mapping()

@@ -12,10 +12,10 @@ from flaredb.client.core.history import History
 from flaredb.client.core.read_window import TRANSFER_MS
 from flaredb.client.core.retry import AnswerTooLarge, Core, Moved, raise_if_maybe_applied
 from flaredb.client.core.steps import Plan, Query, Together
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
 from flaredb.model.pages import size_of_rows
 from flaredb.model.region import Region
+from flaredb.support.lazy_dataclasses import dataclass
 
 SCOUT_KEYS = 16
 """Read this many of the keys first, to learn how large their values are."""

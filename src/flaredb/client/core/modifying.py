@@ -10,10 +10,10 @@ from flaredb.client.core.results import SwapResult
 from flaredb.client.core.retry import Core, refused
 from flaredb.client.core.steps import Plan, Wait
 from flaredb.client.core.tikv import has_expiry, note_refusal, require_conditional_delete
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import COMPARE_AND_SWAP, MODIFY, SWAP_EXPIRING, CasResult, Get, GetTtl, Operation, Write
 from flaredb.model.modify import KEEPING_EXPIRY, Action, Modified, modify
 from flaredb.model.region import Region
+from flaredb.support.lazy_dataclasses import dataclass
 
 REMEMBERED_MAX = 4_096
 SECOND_MS = 1_000

@@ -1,4 +1,4 @@
-"""The watch of a database. ``sync_watch.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""The watch of a database."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Self
 
 from flaredb.client.core.limits import Timeout
 from flaredb.client.txn.aio_runner import AsyncRunner
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     # Programs that do not watch start without this code.

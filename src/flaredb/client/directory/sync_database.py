@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from flaredb._sync.database.database import Database
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.steps import Plan
 from flaredb.client.database.isolation import Isolation
-from flaredb.client.database.sync_database import Database
 from flaredb.client.directory.use import Directory, wait
 from flaredb.client.raw.sync_client import Client
 from flaredb.client.runtime.pending import SyncPending

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from flaredb.client.directory.use import Directory, wait
 
 if TYPE_CHECKING:
+    from flaredb._sync.database.database import Database
     from flaredb.client.core.limits import ClientOptions
     from flaredb.client.database.isolation import Isolation
-    from flaredb.client.database.sync_database import Database
 
 _FOR_FIRST_CALL = ("flaredb.client.txn.performer", "encodings.idna")
 """They would be imported then, and now there is time."""

@@ -1,4 +1,4 @@
-"""The calls of the asyncio client. ``sync_calls.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""The calls of the asyncio client."""
 
 from __future__ import annotations
 

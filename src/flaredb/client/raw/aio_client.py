@@ -21,7 +21,7 @@ from flaredb.client.runtime import forks
 from flaredb.client.runtime.driver import Driver, make_core, no_copy_error
 from flaredb.client.runtime.pending import AsyncPending, FuturePending
 from flaredb.client.runtime.plan_driver import closed_error
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.raw.aio_typed import AsyncTypedClient

@@ -1,4 +1,4 @@
-"""Clients of objects. ``sync_typed.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Clients of objects."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.views.aio_view import View
 from flaredb.client.views.coding import Coding
 from flaredb.codecs import Codec
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.database.aio_database import Database

@@ -1,4 +1,4 @@
-"""The asyncio watch. ``sync_watch.py`` is its synchronous twin, generated: scripts/gen_sync_calls.py."""
+"""The asyncio watch."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from flaredb.client.core.limits import Timeout, in_seconds
 from flaredb.client.core.steps import Plan
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.core.watching import Event, Watching  # clients that do not watch start without it

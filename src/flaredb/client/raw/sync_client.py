@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, Unpack, cast, overload
 
+from flaredb._sync.raw.calls import SyncCalls
 from flaredb.client.calls.dict_syntax import DictReads, DictWrites
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.one_request import OneRequest
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.steps import Immediate, Plan
 from flaredb.client.options import ConnectOptions, client_options
-from flaredb.client.raw.sync_calls import SyncCalls
 from flaredb.client.runtime import forks
 from flaredb.client.runtime.direct import run_directly
 from flaredb.client.runtime.driver import make_core, no_copy_error
@@ -24,13 +24,13 @@ from flaredb.client.runtime.pending import SyncPending
 from flaredb.client.runtime.plan_driver import closed_error
 from flaredb.client.runtime.runner import Runner
 from flaredb.client.runtime.thread_context import SyncCore
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
-    from flaredb.client.raw.sync_typed import TypedClient
+    from flaredb._sync.raw.typed import TypedClient
     from flaredb.codecs import Codec, Name
 else:
-    [TypedClient] = lazy_types("flaredb.client.raw.sync_typed", "TypedClient")
+    [TypedClient] = lazy_types("flaredb._sync.raw.typed", "TypedClient")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 
 
@@ -173,7 +173,7 @@ def connect(
     client = Client(addresses, **options)
     if codec is None:
         return client
-    from flaredb.client.raw.sync_typed import TypedClient  # most programs store bytes
+    from flaredb._sync.raw.typed import TypedClient  # most programs store bytes
     from flaredb.codecs import codec_of
 
     return TypedClient(client, codec_of(codec))

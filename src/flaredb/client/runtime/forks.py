@@ -25,7 +25,7 @@ class Forkable(Protocol):
 pid = os.getpid()
 """The process to which the clients' state belongs."""
 
-_LOADED_ON_USE = ("client.txn.performer", "client.txn.sync_transaction", "client.txn.aio_transaction")
+_LOADED_ON_USE = ("client.txn.performer", "_sync.txn.transaction", "client.txn.aio_transaction")
 
 _clients: WeakSet[Forkable] = WeakSet()
 _left_behind: list[object] = []

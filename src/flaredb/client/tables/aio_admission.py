@@ -1,4 +1,4 @@
-"""Checks a write against other rows. ``sync_admission.py`` is generated from this file: scripts/gen_sync_calls.py.
+"""Checks a write against other rows.
 
 The definition and the indexes decide nearly every write. Rows are read only while a ``Unique`` is not built, and if a
 write has a kind of datetime that its field is not known to have.

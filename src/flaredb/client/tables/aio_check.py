@@ -1,4 +1,4 @@
-"""Compares a table with its indexes. ``sync_check.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Compares a table with its indexes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Replaces a table's definition. ``sync_definition.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Replaces a table's definition."""
 
 from __future__ import annotations
 

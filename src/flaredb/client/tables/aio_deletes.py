@@ -1,4 +1,4 @@
-"""Deletes of many rows. ``sync_deletes.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Deletes of many rows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Loads a table in batches. ``sync_loading.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Loads a table in batches."""
 
 from __future__ import annotations
 

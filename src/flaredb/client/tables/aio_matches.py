@@ -1,4 +1,4 @@
-"""Finds the rows of a query. ``sync_matches.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Finds the rows of a query."""
 
 from __future__ import annotations
 

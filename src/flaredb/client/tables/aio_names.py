@@ -1,4 +1,4 @@
-"""Finds the tables of a database. ``sync_names.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Finds the tables of a database."""
 
 from __future__ import annotations
 

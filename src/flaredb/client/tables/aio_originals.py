@@ -1,4 +1,4 @@
-"""Takes back what builds have saved. ``sync_originals.py`` is generated from this file: scripts/gen_sync_calls.py.
+"""Takes back what builds have saved.
 
 A build saves each older row with the table's version, marks it, and keeps the original under a key of its own. Any
 other write removes the mark (docs/design/tables.md#row-versions).

@@ -1,4 +1,4 @@
-"""Changes rows with their index entries. ``sync_rows.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Changes rows with their index entries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tables. ``sync_table.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Tables."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Updates of many rows. ``sync_updates.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Updates of many rows."""
 
 from __future__ import annotations
 

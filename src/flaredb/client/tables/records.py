@@ -17,7 +17,7 @@ from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.filling import filled
 from flaredb.client.tables.stored import TYPES, Column, Defaults, Field, Row
 from flaredb.client.unknown_fields import differ, keeping_unknown
-from flaredb.numpy_scalars import python_scalar
+from flaredb.support.numpy_scalars import python_scalar
 from flaredb.tuples import pack
 from flaredb.values.changes import changes
 from flaredb.values.checks import Checked, settled

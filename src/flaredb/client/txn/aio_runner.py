@@ -1,4 +1,4 @@
-"""What transactions need of a client. ``sync_runner.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""What transactions need of a client."""
 
 from __future__ import annotations
 

@@ -17,8 +17,8 @@ from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.runtime.green_threads import new_reentrant_lock
 
 if TYPE_CHECKING:
+    from flaredb._sync.txn.runner import SyncRunner
     from flaredb.client.txn.aio_runner import AsyncRunner
-    from flaredb.client.txn.sync_runner import SyncRunner
 
 POLL_S = 1.0
 

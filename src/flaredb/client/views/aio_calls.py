@@ -1,4 +1,4 @@
-"""The reads and writes of all views. ``sync_calls.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""The reads and writes of all views."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Views in transactions. ``sync_transaction.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Views in transactions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from flaredb.client.calls.usage import refuses_lone_bound
 from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads

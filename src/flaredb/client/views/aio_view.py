@@ -1,4 +1,4 @@
-"""Views of clients and databases. ``sync_view.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""Views of clients and databases."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
 from flaredb.client.views.joining import client_of, joined
 from flaredb.codecs import Codec, Name
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     from flaredb.client.database.isolation import Isolation

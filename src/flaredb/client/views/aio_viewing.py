@@ -1,10 +1,10 @@
-"""The call that makes views. ``sync_viewing.py`` is generated from this file: scripts/gen_sync_calls.py."""
+"""The call that makes views."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal, overload
 
-from flaredb.lazy_types import lazy_types
+from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     # Programs that store bytes start without this code.

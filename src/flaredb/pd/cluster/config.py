@@ -5,10 +5,10 @@ from __future__ import annotations
 import itertools
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.keys import format_key
 from flaredb.pd.cluster.settings import ReplicationConfig, ScheduleConfig
+from flaredb.support.lazy_dataclasses import dataclass
 
 CLIENT_DEADLINE_MS = 2_000
 """Timeout of calls in official clients (wire facts 3.4); a waiting call must be answered well before it."""

@@ -17,9 +17,9 @@ from itertools import groupby
 from operator import add
 from typing import NamedTuple
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import KeySample
 from flaredb.model.keys import decode_memcomparable
+from flaredb.support.lazy_dataclasses import dataclass
 
 MINUTES = 24 * 60
 RANGES_MAX = 512

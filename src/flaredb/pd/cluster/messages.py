@@ -12,7 +12,6 @@ from dataclasses import field
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.clocks import ClockReport
 from flaredb.model.cluster import NO_PROCESS, NodeState, RegionHeartbeat, StoreMeta, StoreProcess, StoreStats
 from flaredb.model.damage import DamageReport
@@ -22,6 +21,7 @@ from flaredb.model.restores import Restore
 from flaredb.model.timestamps import NO_OFFSET, Offset
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.pd_states import HistoryReport, LogReport
 from flaredb.wire.policies import Exchange
 

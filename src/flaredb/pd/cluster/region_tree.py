@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from dataclasses import field
 from itertools import pairwise, takewhile
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import DownPeer, RegionHeartbeat, RegionRoute
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, Region
 from flaredb.pd.cluster.store_tally import Tallies
+from flaredb.support.lazy_dataclasses import dataclass
 
 _MIB = 1024 * 1024
 EPOCH_JUMP_MAX = 1 << 24

@@ -8,11 +8,11 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Any
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import SpaceState, StoreMeta, StoreStats
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.orders import RegionOrder, SplitPolicy
 from flaredb.model.region import RegionEpoch
+from flaredb.support.lazy_dataclasses import dataclass
 
 # ---------------------------------------------------------------- calls: regions and operators
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
+from flaredb.support.lazy_dataclasses import dataclass
 
 LATE_HEARTBEAT_MS = 2_000
 """A heartbeat of the former process that arrives within this time may have been sent before that process ended."""

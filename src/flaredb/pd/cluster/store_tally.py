@@ -8,9 +8,9 @@ from dataclasses import field
 from random import Random
 from typing import TYPE_CHECKING
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
+from flaredb.support.lazy_dataclasses import dataclass
 
 if TYPE_CHECKING:
     from flaredb.pd.cluster.region_tree import RegionRecord

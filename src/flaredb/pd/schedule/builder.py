@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.region import Peer, PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -31,6 +30,7 @@ from flaredb.pd.schedule.steps import (
     Step,
     TransferLeader,
 )
+from flaredb.support.lazy_dataclasses import dataclass
 
 Wanted = Mapping[StoreId, PeerRole]
 """The role of the replica on each store, VOTER or LEARNER."""

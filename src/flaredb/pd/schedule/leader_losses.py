@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
+from flaredb.support.lazy_dataclasses import dataclass
 
 SETTLE_MS = 10_000
 """How long a store or a member of PD must have been well before leadership returns to it."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import field
 from enum import Flag, IntEnum, auto
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, RegionEpoch
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -21,6 +20,7 @@ from flaredb.pd.schedule.steps import (
     TransferLeader,
     reading_ms,
 )
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.pd_states import MoveRecord, OrderGoal
 
 COPY_TIMEOUTS_MAX = 10

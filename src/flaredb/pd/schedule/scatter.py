@@ -10,7 +10,6 @@ from collections.abc import Callable
 from dataclasses import field
 from itertools import islice
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -21,6 +20,7 @@ from flaredb.pd.schedule.planning import SCATTER_DESC, planned
 from flaredb.pd.schedule.space import region_weight
 from flaredb.pd.schedule.steps import PeerAt
 from flaredb.pd.schedule.view import EXAMINED_MAX, View, roles
+from flaredb.support.lazy_dataclasses import dataclass
 
 DESC = SCATTER_DESC
 GROUPS_MAX = 128

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from dataclasses import field
 from typing import Any
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.bounds import bound_hash
 from flaredb.model.ids import RegionId
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
@@ -24,6 +23,7 @@ from flaredb.pd.schedule.operator import Kind, Operator, Priority
 from flaredb.pd.schedule.planning import operator_of
 from flaredb.pd.schedule.steps import SplitRegion
 from flaredb.pd.schedule.view import View
+from flaredb.support.lazy_dataclasses import dataclass
 
 DESC = "split-region"
 KEYS_MAX = 10_000

@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Protocol
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.orders import (
     ChangeKind,
@@ -21,6 +20,7 @@ from flaredb.model.orders import (
 from flaredb.model.orders import TransferLeader as TransferOrder
 from flaredb.model.region import Peer, PeerRole, Region
 from flaredb.pd.cluster.region_tree import RegionRecord, RegionTree
+from flaredb.support.lazy_dataclasses import dataclass
 
 Order = ChangePeers | TransferOrder | SplitOrder | MergeInto
 

@@ -17,10 +17,10 @@ from __future__ import annotations
 from collections import OrderedDict, deque
 from typing import Any, NamedTuple
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request
 from flaredb.security.rights import Caller
 from flaredb.server.fair_queue.budgets import Budget, Budgets
+from flaredb.support.lazy_dataclasses import dataclass
 
 IDLE_SECONDS = 10.0
 """A connection without requests for this long is forgotten, and so is a client without connections.

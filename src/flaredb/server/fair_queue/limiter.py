@@ -12,7 +12,6 @@ from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.client_limits import ClientLimit
 from flaredb.model.commands import Request
 from flaredb.model.errors import RegionError
@@ -30,6 +29,7 @@ from flaredb.server.fair_queue.work import (
 from flaredb.server.kv.watches import is_watch
 from flaredb.store.footprints import footprint_of
 from flaredb.store.messages import Input, RequestsReceived
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.doubts import InDoubt
 from flaredb.wire.link_metadata import LINK_KEY
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Literal, Protocol
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import ClientConnection
 from flaredb.security.rights import Right
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.http2 import Status as Status
 
 

@@ -13,7 +13,6 @@ from typing import Any
 
 from hpack import Decoder, HPACKError
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.frames import (
     ACCEPTED_ENCODINGS,
@@ -25,6 +24,7 @@ from flaredb.server.grpc.frames import (
 )
 from flaredb.server.grpc.inflating import inflating
 from flaredb.server.grpc.unknown_methods import unknown_method_text
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.services import FORWARDED_HOST
 
 _KEPT = (b"flaredb-", FORWARDED_HOST.encode())

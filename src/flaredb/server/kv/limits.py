@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Literal
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ConfigError
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB
+from flaredb.support.lazy_dataclasses import dataclass
 
 ScanErrors = Literal["auto", "status", "region-error"]
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 import re
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.server.fair_queue.accounts import Accounts
 from flaredb.server.observe.histogram import DURATION_BOUNDS_SECONDS as DURATION_BOUNDS_SECONDS
 from flaredb.server.observe.histogram import Histogram as Histogram
 from flaredb.server.observe.histogram import Timeline
 from flaredb.server.observe.peer_counters import PeerCounters, SnapshotCounters
 from flaredb.server.observe.slow_calls import SlowCalls
+from flaredb.support.lazy_dataclasses import dataclass
 
 RAFT_MESSAGE_TYPES = (
     "hup",

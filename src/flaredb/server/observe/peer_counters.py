@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import field
 from typing import Any
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.server.observe.histogram import Histogram
+from flaredb.support.lazy_dataclasses import dataclass
 
 DEAD_PEER_TIMEOUT_MS = 10_000
 """The kernel closes a connection after about this long if the other machine has disappeared."""

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 from math import ceil, inf
 from threading import Lock
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import MIB
+from flaredb.support.lazy_dataclasses import dataclass
 
 BURST_SECONDS = 0.1
 DEFLATE_CORES = 0.2

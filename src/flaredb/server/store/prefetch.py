@@ -19,7 +19,6 @@ from queue import SimpleQueue
 from threading import Thread
 
 from flaredb.engine.base import Reader
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request, TxnDelete, TxnWrite
 from flaredb.model.limits import KIB, MIB
 from flaredb.server.observe.counters import Counters
@@ -27,6 +26,7 @@ from flaredb.server.store.disk_waits import DiskWaits, pages_read
 from flaredb.store.footprints import Lookup, footprint_of
 from flaredb.store.messages import Input, RequestsReceived
 from flaredb.store.reads.lookups import look_up
+from flaredb.support.lazy_dataclasses import dataclass
 
 THREADS = 16
 """Reads that the disk has at once."""

@@ -7,12 +7,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from flaredb.engine.base import CF_META, Engine
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.address import without_port
 from flaredb.model.cluster import NodeState, StoreMeta, StoreState
 from flaredb.model.ids import StoreId
 from flaredb.model.keys import ADDRESSES_END, ADDRESSES_START, address_key, decode_address_key
 from flaredb.rpc.pd import PdRefused, PdStoreTombstone, PdUnavailable
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.records import dump_record, load_record
 
 FRESH_MS = 1_000

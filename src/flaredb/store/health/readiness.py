@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import PeerRole
 from flaredb.raft import Message
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.replicas.peer import Peer
+from flaredb.support.lazy_dataclasses import dataclass
 
 CAUGHT_UP_ELECTIONS = 2
 """Election timeouts within which a replica has to apply what was committed when it asked. Then it asks again."""

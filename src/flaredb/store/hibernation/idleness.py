@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 _NOBODY: frozenset[int] = frozenset()
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId
 from flaredb.model.limits import MIB
 from flaredb.model.region import Peer as PeerMeta
+from flaredb.support.lazy_dataclasses import dataclass
 
 LEARNER_LAG_MS = 2_000
 """A learner that is further behind is not ready to vote: commits that need it would wait for as long."""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 @dataclass(slots=True)

@@ -24,12 +24,12 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from flaredb.engine.base import WriteBatch
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Merge, MergeRole, PeerRole, Region, RegionEpoch
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.lifecycle import stage_merged
 from flaredb.store.replicas.peer import Peer
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.entries import MergeEntry, MergeStep
 from flaredb.wire.states import decode_region
 

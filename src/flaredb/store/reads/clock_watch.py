@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.limits import CLOCK_RATE_PERCENT
+from flaredb.support.lazy_dataclasses import dataclass
 
 SAMPLES_MAX = 32
 """Number of heartbeats that are compared with each other."""

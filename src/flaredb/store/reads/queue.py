@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.peers.messages import ReadIndexRequest, ReadIndexResponse
 
 

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from operator import itemgetter
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import TXN_LATEST, TXN_LOCK
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.rows import expiry_of, gone_since
 
 LIVE_MAX = 512

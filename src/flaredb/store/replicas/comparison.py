@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Mapping
 
 from flaredb.engine.base import CF_META
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.errors import ChangeRefused, NotLeader, RegionNotFound
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import install_key
@@ -26,6 +25,7 @@ from flaredb.store.replication.transfer_leader import transfer_to_anyone
 from flaredb.store.rows import wipe_range
 from flaredb.store.snapshots.install import await_snapshot
 from flaredb.store.state import StoreState
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.admin import RebuildReplica
 from flaredb.wire.entries import encode_compare
 from flaredb.wire.states import encode_install

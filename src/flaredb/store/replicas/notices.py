@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
+from flaredb.support.lazy_dataclasses import dataclass
 
 _NEVER = -(1 << 62)
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from flaredb.engine.base import Engine, RangeReader
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
 from flaredb.store.txn.spans import stored_spans
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import field, replace
 
 from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, WriteBatch
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import KeySample
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.region import Region
 from flaredb.store.expiry.rows import has_expiring_rows
 from flaredb.store.replicas.byte_sample import ByteSample, SampleLimits
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.states import StoredSize
 
 SAMPLED_ROWS = 16

@@ -17,7 +17,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from flaredb.engine.base import WriteBatch
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.errors import ChangeRefused, ServerIsBusy, StaleCommand
 from flaredb.model.orders import ChangeKind, ChangePeers, PeerChange
@@ -42,6 +41,7 @@ from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replication.proposals import Proposal
 from flaredb.store.replication.roles import conf_state_of
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.entries import EntryCorrupted, decode_change_peers, encode_change_peers
 
 JOINT_ROLES = (PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import PUT, TXN_CFS, Operation, Request
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.rows import encode_key, split_key
 
 Growth = tuple[int, bytes, int, int]

@@ -21,7 +21,6 @@ from collections import deque
 from contextlib import suppress
 
 from flaredb.engine.base import CF_META, BadBlock, BulkLoad, Engine, TooManyDeleted, WriteBatch
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import INSTALLS_END, INSTALLS_START, install_key
@@ -36,6 +35,7 @@ from flaredb.store.rows import wipe_range
 from flaredb.store.snapshots.head_start import BUFFERED_BYTES_MAX, HeadStart
 from flaredb.store.snapshots.rows import RowsParts, SnapshotRows
 from flaredb.store.txn.safe_point import stage_safe_point
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.states import decode_install, decode_region, decode_snapshot_safe_point, encode_install
 
 INGEST_BYTES = 64 << 20

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.commands import Request
 from flaredb.model.ids import RegionId
 from flaredb.model.region import ranges_overlap
 from flaredb.model.watch import NOT_RECORDED, Entry, Item, Position, Watch
 from flaredb.store.watches.range_index import RangeIndex
+from flaredb.support.lazy_dataclasses import dataclass
 
 DUE_MS = 100
 

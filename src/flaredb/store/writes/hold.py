@@ -11,11 +11,11 @@ before the hold, and none that was sent after it.
 
 from __future__ import annotations
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.state import StoreState
+from flaredb.support.lazy_dataclasses import dataclass
 
 HOLD_MS_MAX = 2_000
 """Longest hold. Clients wait for writes that long anyway."""

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import msgspec
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.raft import Entry, EntryType, Message, MessageType
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 @dataclass(slots=True)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.operator import Operator
 from flaredb.pd.schedule.view import View
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)

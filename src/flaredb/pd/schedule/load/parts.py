@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from dataclasses import field
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cluster import NO_SPLITS
 from flaredb.model.cpu_load import BUSY_SHARE, SPANNING_COST, Cut, Obstacle, RegionLoad
 from flaredb.model.ids import StoreId
@@ -15,6 +14,7 @@ from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.load.spanning import FACTOR_MAX, PHASES
 from flaredb.pd.schedule.load.usages import LEVEL, LOAD_MIN, UNEVEN, Usages, Work
 from flaredb.pd.schedule.view import View, voter_stores
+from flaredb.support.lazy_dataclasses import dataclass
 
 BATCH_COST = 0.5
 """Writes take this much more CPU time once the only region is split, because fewer share a log entry. The cost falls

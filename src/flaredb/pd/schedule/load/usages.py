@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.cpu_load import CpuLoad
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.view import View
+from flaredb.support.lazy_dataclasses import dataclass
 
 UNEVEN = 1.1
 """Usages that differ by less than this factor count as even. That keeps the noise of reports from moving anything."""

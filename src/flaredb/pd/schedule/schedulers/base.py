@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import field, replace
 from typing import Any, Protocol
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
@@ -15,6 +14,7 @@ from flaredb.pd.schedule.operator import Operator, Priority
 from flaredb.pd.schedule.placement import leader_score
 from flaredb.pd.schedule.planning import planned
 from flaredb.pd.schedule.view import View, roles
+from flaredb.support.lazy_dataclasses import dataclass
 
 BUSY_INTERVAL_MS = 100
 """A scheduler that has work runs again after this time."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import difflib
 
-from flaredb.lazy_dataclasses import dataclass
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.schedule_messages import SchedulerView
@@ -14,6 +13,7 @@ from flaredb.pd.schedule.schedulers.balance_region import BalanceRegion
 from flaredb.pd.schedule.schedulers.base import BUSY_INTERVAL_MS, Scheduler
 from flaredb.pd.schedule.schedulers.evict_leader import EvictLeader
 from flaredb.pd.schedule.view import EXAMINED_MAX, View
+from flaredb.support.lazy_dataclasses import dataclass
 
 BALANCE = {kind.name: kind for kind in (BalanceHotRegion, BalanceLeader, BalanceRegion)}
 KNOWN = (*BALANCE, EvictLeader.name)

@@ -198,7 +198,7 @@ def test_a_wrong_assumption_leaves_no_index_wrong(db, is_conditional):
 
 @pytest.mark.parametrize("is_own", [False, True])
 def test_a_job_takes_three_writes(db, monkeypatch, is_own):
-    monkeypatch.setattr("flaredb.recipes.database_claims.SWEEP_S", 3_600)
+    monkeypatch.setattr("flaredb._sync.recipes.database_claims.SWEEP_S", 3_600)
     jobs = Queue(db, b"jobs/")
     producer = jobs if is_own else Queue(db, b"jobs/")
 

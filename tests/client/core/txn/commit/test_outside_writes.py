@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from flaredb._sync.recipes.database_jobs import SLOW_COMMIT_BYTES
 from flaredb.errors import ConflictError
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore, aio
 from flaredb.recipes.aio.lease import Lease
-from flaredb.recipes.database_jobs import SLOW_COMMIT_BYTES
 from flaredb.recipes.validity import Validity
 from flaredb.testing import AsyncMemoryDatabase, MemoryDatabase
 from tests.patience import HANG_S

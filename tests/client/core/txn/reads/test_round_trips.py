@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from flaredb.client.calls.sync_scan import SyncScan
+from flaredb._sync.calls.scan import SyncScan
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import AskPd, AskStore
 from flaredb.client.core.txn.reads import cursors, snapshot_cursors, tallies
@@ -240,7 +240,7 @@ class Book:
 
 
 def test_a_long_scan_of_an_index_reads_ever_more_rows_at_a_time(monkeypatch):
-    monkeypatch.setattr("flaredb.client.tables.sync_reads.ROWS_AT_ONCE", 4)
+    monkeypatch.setattr("flaredb._sync.tables.reads.ROWS_AT_ONCE", 4)
     with open_database(Clock()) as db:
         books = db.table("books", Book, key="id", indexes={"shelf": "shelf"})
         books.put_many([Book(number, 1) for number in range(128)])

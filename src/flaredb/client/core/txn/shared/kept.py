@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flaredb.client.core.txn.state.transaction import TxnState
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 
 class KeptTransactions:

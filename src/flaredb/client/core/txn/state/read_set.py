@@ -16,7 +16,7 @@ from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
 from flaredb.client.core.txn.state.key_ranges import NO_RANGES, KeyRanges, Range
 from flaredb.client.core.txn.state.own_rows import NO_ROWS, OwnKeys, OwnRows
 from flaredb.client.core.txn.state.read_view import Changes
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.clauses import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
 
 

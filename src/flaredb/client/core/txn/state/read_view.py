@@ -6,7 +6,7 @@ from dataclasses import field
 from typing import NamedTuple
 
 from flaredb.client.core.txn.state.own_rows import ReplacedRanges
-from flaredb.lazy_dataclasses import dataclass
+from flaredb.support.lazy_dataclasses import dataclass
 
 Changes = dict[bytes, bytes | None]
 """Values that a transaction sees instead of the snapshot's; None: the key has no value."""

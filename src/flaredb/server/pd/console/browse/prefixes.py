@@ -7,7 +7,7 @@ import re
 from flaredb.client.core.limits import prefix_end
 from flaredb.model.keys import format_key, is_tuple_key, parse_key, shared_bytes
 from flaredb.model.notation import shown_key
-from flaredb.tuple_notation import part_ends
+from flaredb.model.tuple_notation import part_ends
 
 _UP_TO_SEPARATOR = re.compile(rb"[^/:\x00-\x1f]*[/:]")
 _WORD = re.compile(rb"[A-Za-z]+|[\xc2-\xf4][\x80-\xbf]{1,3}|.|", re.DOTALL)

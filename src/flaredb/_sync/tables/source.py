@@ -1,0 +1,64 @@
+"""Generated from client/tables/aio_source.py by scripts/gen_sync_calls.py: change that file instead."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Protocol
+
+from flaredb._sync.database.watch import DatabaseWatch
+from flaredb._sync.txn.transaction import Snapshot, Transaction
+from flaredb.client.core.deadlines import Deadline
+from flaredb.client.core.limits import Timeout
+from flaredb.client.core.scan_spec import ScanSpec
+from flaredb.client.core.txn.guesses import Guess
+from flaredb.client.database.isolation import Isolation
+from flaredb.txn.answers import PairsAnswer
+from flaredb.txn.listing import Listing
+
+
+class Source(Protocol):
+    """These calls of Database, which imports the tables."""
+
+    def get(self, key: bytes, *, timeout: Timeout = ...) -> bytes | None:
+        """As Database.get."""
+
+    def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
+        """As Database.get_many."""
+
+    def _first_rows(self, spec: ScanSpec | Listing, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
+        """As Database._first_rows."""
+
+    def _write_if(self, guess: Guess, otherwise: Callable[[Transaction], None], timeout: Timeout) -> bool:
+        """As Database._write_if."""
+
+    def ttl(self, key: bytes, *, timeout: Timeout = ...) -> float | None:
+        """As Database.ttl."""
+
+    def count(self, start: bytes, end: bytes, *, timeout: Timeout = ...) -> int:
+        """As Database.count."""
+
+    def delete_range(self, start: bytes, end: bytes, *, in_batches: bool = ..., timeout: Timeout = ...) -> None:
+        """As Database.delete_range."""
+
+    def run_transaction[T](
+        self,
+        work: Callable[[Transaction], T],
+        *,
+        isolation: Isolation | None = ...,
+        timeout: Timeout = ...,
+    ) -> T:
+        """As Database.run_transaction."""
+
+    def snapshot(self, *, timeout: Timeout = ...) -> Snapshot:
+        """As Database.snapshot."""
+
+    def watch(
+        self,
+        start: bytes,
+        end: bytes,
+        *,
+        after: str | int | Snapshot | None,
+        old_values: bool,
+        timeout: Timeout = ...,
+    ) -> DatabaseWatch:
+        """As Database.watch."""

@@ -1,0 +1,1 @@
+"""Help with Python and the operating system that any layer may use. It knows nothing of the database."""
