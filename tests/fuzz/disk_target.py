@@ -8,7 +8,7 @@ from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import Get, Request
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import RegionId, StoreId
-from flaredb.raft import RaftInvariantError
+from flaredb.raft.errors import RaftInvariantError
 from flaredb.store.messages import Fatal, Input, RequestsReceived, Sync, SyncDone
 from flaredb.store.store import Store
 from flaredb.wire.entries import EntryCorrupted

@@ -15,7 +15,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from flaredb.raft import (
-    ConfChange,
     ConfChangeError,
     ConfChangeSingle,
     ConfChangeTransition,
@@ -33,10 +32,11 @@ from flaredb.raft import (
     SnapshotMetadata,
     SnapshotStatus,
     StateRole,
-    StepPeerNotFound,
-    decode_entry,
-    describe,
 )
+from flaredb.raft.confchange_codec import decode_entry
+from flaredb.raft.errors import StepPeerNotFound
+from flaredb.raft.types import ConfChange
+from tests.raft.describe import describe
 
 from . import reading
 from .disk import Applied, Disk, Write
@@ -282,7 +282,7 @@ class Cluster:
         return write
 
     def do_apply(self) -> None:
-        found = self._pick(lambda h, n: bool(h.to_apply) and n.snap() is None)
+        found = self._pick(lambda h, n: bool(h.to_apply) and n.raft.snap() is None)
         if found is not None:
             host, node = found
             self.apply(host, node, self.rng.randint(1, len(host.to_apply)))
@@ -343,7 +343,7 @@ class Cluster:
             self._start(host)
 
     def do_compact(self) -> None:
-        found = self._pick(lambda h, n: h.disk.applied.index > h.disk.view.first_index() and n.snap() is None)
+        found = self._pick(lambda h, n: h.disk.applied.index > h.disk.view.first_index() and n.raft.snap() is None)
         if found is not None:
             host, _ = found
             index = self.rng.randint(host.disk.view.first_index(), host.disk.applied.index)
@@ -511,7 +511,7 @@ class Cluster:
             self.handle_ready(host, node)
         if host.disk.unsynced:
             self.sync(host, node, len(host.disk.unsynced))
-        if host.to_apply and node.snap() is None:
+        if host.to_apply and node.raft.snap() is None:
             self.apply(host, node, len(host.to_apply))
 
     def _converged(self) -> tuple[Host, RawNode] | None:

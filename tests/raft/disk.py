@@ -6,7 +6,8 @@ import random
 from collections import deque
 from dataclasses import dataclass, field
 
-from flaredb.raft import ConfState, Entry, HardState, MemStorage, Snapshot, SnapshotMetadata
+from flaredb.raft import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
+from tests.raft.memory_storage import MemStorage
 
 
 @dataclass(slots=True, frozen=True)

@@ -5,20 +5,11 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from flaredb.raft import (
-    Config,
-    ConfState,
-    Entry,
-    EntryType,
-    HardState,
-    MemStorage,
-    Message,
-    MessageType,
-    RawNode,
-    StepPeerNotFound,
-    check_invariants,
-    decode_entry,
-)
+from flaredb.raft import Config, ConfState, Entry, EntryType, HardState, Message, MessageType, RawNode, check_invariants
+from flaredb.raft.confchange_codec import decode_entry
+from flaredb.raft.errors import StepPeerNotFound
+from tests.raft.driving import advance_append, advance_apply
+from tests.raft.memory_storage import MemStorage
 
 
 def config(i: int, **options: Any) -> Config:
@@ -62,20 +53,20 @@ def persist(node: RawNode) -> tuple[list[Message], list[Entry]]:
     applied: list[Entry] = []
     while node.has_ready():
         rd = node.ready()
-        store = node.store()
+        store = node.raft.raft_log.store
         assert isinstance(store, MemStorage)
         if rd.snapshot is not None:
             store.apply_snapshot(rd.snapshot)
         store.append(rd.entries)
         if rd.hs is not None:
             store.set_hardstate(rd.hs)
-        light = node.advance_append(rd)
+        light = advance_append(node, rd)
         messages += rd.messages + rd.persisted_messages + light.messages
         for e in rd.committed_entries + light.committed_entries:
             applied.append(e)
             if e.entry_type != EntryType.EntryNormal:
                 store.set_conf_state(node.apply_conf_change(decode_entry(e)))
-        node.advance_apply()
+        advance_apply(node)
         check_invariants(node)
     return messages, applied
 

@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from flaredb.raft import (
-    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -24,8 +23,6 @@ from flaredb.raft import (
     Entry,
     EntryType,
     HardState,
-    LightReady,
-    MemStorage,
     Message,
     MessageType,
     RaftError,
@@ -35,11 +32,21 @@ from flaredb.raft import (
     Snapshot,
     SnapshotMetadata,
     SnapshotStatus,
-    SnapshotTemporarilyUnavailable,
     check_invariants,
-    decode_entry,
-    describe,
 )
+from flaredb.raft.confchange_codec import decode_entry
+from flaredb.raft.types import ConfChange
+from tests.raft.describe import describe
+from tests.raft.driving import (
+    LightReady,
+    advance_append,
+    advance_apply,
+    all_entries,
+    propose_batch,
+    set_election_timeout,
+    status_of,
+)
+from tests.raft.memory_storage import MemStorage
 
 from . import reading
 
@@ -60,7 +67,7 @@ class AppStorage(MemStorage):
 
     def snapshot(self, request_index: int, to: int) -> Snapshot | None:
         if self.busy or self.applied < request_index:
-            raise SnapshotTemporarilyUnavailable(f"no snapshot for {to}")
+            return None
         data = b",".join(text for _, _, text in self.history if text)
         term = self.history[-1][1] if self.history else self.term(self.applied)
         return Snapshot(data, SnapshotMetadata(self.conf_state().copy(), self.applied, term))
@@ -184,11 +191,11 @@ class Interaction:
 
     def do_timeout(self, name: str, ticks: str) -> None:
         """timeout 1 15: set the randomised election timeout."""
-        self.node(name).raft.set_randomized_election_timeout(int(ticks))
+        set_election_timeout(self.node(name), int(ticks))
 
     def do_propose(self, name: str, *datas: str) -> None:
         """propose 1 a b: one entry each, in one proposal."""
-        self.node(name).propose_batch([d.encode() for d in datas])
+        propose_batch(self.node(name), [d.encode() for d in datas])
 
     def do_propose_conf(self, name: str, *words: str) -> None:
         """propose-conf 1 [v1] [explicit|implicit] v4 r1 l2: change the configuration; no steps leave a joint one."""
@@ -277,12 +284,12 @@ class Interaction:
         self._store(member, rd)
         self.in_flight += rd.messages + rd.persisted_messages
         self._apply(i, rd.committed_entries, report=False)
-        light = node.advance_append(rd)
+        light = advance_append(node, rd)
         self._say_light(i, light)
         self.in_flight += light.messages
         self._apply(i, light.committed_entries, report=False)
         member.durable = copy.deepcopy(member.store)
-        node.advance_apply()
+        advance_apply(node)
         return True
 
     def _store(self, member: Member, rd: Ready) -> None:
@@ -394,12 +401,12 @@ class Interaction:
                 self.say(describe(self.node(name)), always=True)
 
     def do_status(self, name: str) -> None:
-        self.say(describe(self.node(name).status()), always=True)
+        self.say(describe(status_of(self.node(name))), always=True)
 
     def do_raft_log(self, *names: str) -> None:
         for name in names:
             log = self.node(name).raft.raft_log
-            self.say(f"{name}: " + ", ".join(describe(e) for e in log.all_entries()), always=True)
+            self.say(f"{name}: " + ", ".join(describe(e) for e in all_entries(log)), always=True)
 
     def do_applied(self, *names: str) -> None:
         for name in names or [str(i) for i in self.members]:

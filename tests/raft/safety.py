@@ -21,6 +21,7 @@ from flaredb.raft import (
     StateRole,
     check_invariants,
 )
+from tests.raft.driving import all_entries
 
 from .disk import Disk, Write
 
@@ -156,7 +157,7 @@ class Oracle:
         require(_decides(host.disk.applied.conf_state, voted), f"{host.id} leads term {term} by the votes of {voted}")
         log = node.raft.raft_log
         first = log.first_index()
-        election = Election(host.id, host.incarnation, first, [e.term for e in log.all_entries()])
+        election = Election(host.id, host.incarnation, first, [e.term for e in all_entries(log)])
         self.elections[term] = election
         for index in range(first, self.committed + 1):
             if self.chosen_in[index] < term:
@@ -192,7 +193,7 @@ class Oracle:
                 term == self.chosen[index].term,
                 f"state machine safety: {host.id} committed ({index},{term}), chosen was {self.chosen[index]}",
             )
-        snap = node.snap()
+        snap = node.raft.snap()
         if snap is not None:
             index, term = snap.metadata.index, snap.metadata.term
             require(term == self.chosen[index].term, f"{host.id}: snapshot of ({index},{term}) was not chosen")

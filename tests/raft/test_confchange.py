@@ -8,7 +8,6 @@ import pytest
 
 from flaredb.raft import (
     CodecError,
-    ConfChange,
     ConfChangeError,
     ConfChangeSingle,
     ConfChangeTransition,
@@ -18,15 +17,13 @@ from flaredb.raft import (
     ConfState,
     Entry,
     EntryType,
-    JointConfig,
-    ProgressTracker,
-    decode_conf_change,
     decode_conf_change_v2,
-    decode_entry,
-    encode_conf_change,
-    encode_conf_change_v2,
 )
 from flaredb.raft.confchange import changed, check_configuration, enter_joint, leave_joint, restored, simple
+from flaredb.raft.confchange_codec import decode_conf_change, decode_entry, encode_conf_change, encode_conf_change_v2
+from flaredb.raft.quorum import JointConfig
+from flaredb.raft.tracker import ProgressTracker
+from flaredb.raft.types import ConfChange
 
 KINDS = {"v": ConfChangeType.AddNode, "l": ConfChangeType.AddLearnerNode, "r": ConfChangeType.RemoveNode}
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import Config, ConfigInvalid, ReadOnlyOption
+from flaredb.raft import Config, ReadOnlyOption
+from flaredb.raft.errors import ConfigInvalid
 
 from .group import config
 
@@ -27,7 +28,6 @@ def test_defaults_are_valid_for_any_id() -> None:
         ({"max_inflight_bytes": 10, "max_size_per_msg": 11}, "max_inflight_bytes"),
         ({"max_pending_reads": 0}, "max_pending_reads"),
         ({"read_only_option": ReadOnlyOption.LeaseBased}, "check_quorum"),
-        ({"max_uncommitted_size": 10, "max_size_per_msg": 11}, "max_uncommitted_size"),
         ({"applied": -1}, "applied"),
     ],
 )

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from flaredb.raft import (
-    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -15,20 +14,19 @@ from flaredb.raft import (
     Entry,
     EntryType,
     HardState,
-    Inflights,
-    JointConfig,
-    LightReady,
     Message,
     MessageType,
     Progress,
     ReadState,
     Snapshot,
     SnapshotMetadata,
-    SoftState,
     StateRole,
-    describe,
 )
-from flaredb.raft.describe import _DESCRIBE, Describable
+from flaredb.raft.progress import Inflights
+from flaredb.raft.quorum import JointConfig
+from flaredb.raft.types import ConfChange, SoftState
+from tests.raft.describe import _DESCRIBE, Describable, describe
+from tests.raft.driving import LightReady, status_of
 
 from .group import entry, make_node
 
@@ -91,7 +89,7 @@ def test_a_node_its_parts_and_its_readys_are_one_line_each() -> None:
         "ready 1 must_sync ss(leader=0 role=Candidate) hs(term=1 vote=1 commit=0) "
         "persisted_messages[1->2 MsgRequestVote term=1]"
     )
-    things: list[Describable] = [node, node.raft, node.raft.raft_log, node.raft.prs, node.status(), rd]
+    things: list[Describable] = [node, node.raft, node.raft.raft_log, node.raft.prs, status_of(node), rd]
     for thing in things:
         assert "\n" not in describe(thing)
         assert describe(thing) == describe(thing)

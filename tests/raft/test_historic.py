@@ -8,14 +8,12 @@ from typing import Any
 import pytest
 
 from flaredb.raft import (
-    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
     ConfState,
     HardState,
-    MemStorage,
     Message,
     MessageType,
     ProgressState,
@@ -25,8 +23,11 @@ from flaredb.raft import (
     Snapshot,
     SnapshotMetadata,
     StateRole,
-    StepPeerNotFound,
 )
+from flaredb.raft.errors import StepPeerNotFound
+from flaredb.raft.types import ConfChange
+from tests.raft.driving import all_entries
+from tests.raft.memory_storage import MemStorage
 
 from .group import Group, config, entry, log_of, make_node, persist, sent
 
@@ -196,7 +197,7 @@ def test_a_restarted_member_keeps_the_promise_it_forgot() -> None:
     group = Group.of(3, **LEASES)
     group.elect(1)
     ticks(group, 2, (1,))
-    store = group[2].store()
+    store = group[2].raft.raft_log.store
     group.nodes[2] = RawNode(config(2, applied=1, **{**LEASES, "first_start": False}), store, random.Random(2))
     group[2].step(Message(M.MsgRequestVote, 2, 3, 2, 1, 9))
     assert (group[2].raft.vote, group[1].raft.in_lease()) == (1, True)
@@ -218,7 +219,7 @@ def test_reads_wait_for_the_first_commit_of_a_term() -> None:
     assert group[2].raft.state is StateRole.Leader
     group[2].read_index(b"r")
     persist(group[2])
-    assert group[2].raft.pending_read_count() == 0
+    assert group[2].raft.read_only.pending_read_count() == 0
 
 
 def test_an_answered_read_of_an_older_leadership_does_not_count() -> None:
@@ -246,7 +247,7 @@ def test_a_snapshot_does_not_overwrite_newer_entries() -> None:
     node.step(Message(M.MsgSnapshot, 2, 1, 1, snapshot=late))
     assert node.raft.snap() is None
     assert (node.raft.raft_log.committed, node.raft.raft_log.last_index()) == (4, 4)
-    store = node.store()
+    store = node.raft.raft_log.store
     assert isinstance(store, MemStorage)
     store.compact(4)
     node.step(Message(M.MsgSnapshot, 2, 1, 1, snapshot=late))
@@ -304,7 +305,7 @@ def test_a_joint_change_restarted_half_way_is_left() -> None:
     group.queue = []
     for i, node in group.nodes.items():
         applied = node.raft.raft_log.applied
-        group.nodes[i] = RawNode(config(i, applied=applied), node.store(), random.Random(i))
+        group.nodes[i] = RawNode(config(i, applied=applied), node.raft.raft_log.store, random.Random(i))
     assert all(n.raft.prs.conf.joint() for n in group.nodes.values())
     group[2].campaign()
     group.settle()
@@ -350,7 +351,7 @@ def test_a_single_voter_does_not_lead_a_term_it_could_forget() -> None:
     rd = node.ready()
     assert (rd.must_sync, rd.messages) == (True, [])
     assert [m.to for m in rd.persisted_messages] == [2]
-    store = node.store()
+    store = node.raft.raft_log.store
     assert isinstance(store, MemStorage)
     store.append(rd.entries)
     node.advance_append_async(rd)
@@ -381,7 +382,7 @@ def test_an_overwritten_tail_is_not_taken_for_persisted() -> None:
     node = make_node(2, [1, 2, 3])
     node.step(Message(M.MsgAppend, 2, 1, 1, entries=log_of(1, 1, 1)))
     first = node.ready()
-    store = node.store()
+    store = node.raft.raft_log.store
     assert isinstance(store, MemStorage)
     store.append(first.entries)
     node.advance_append_async(first)
@@ -405,7 +406,7 @@ def test_a_second_change_waits_for_the_first() -> None:
     persist(node)
     node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 3))
     node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 4))
-    kinds = [e.entry_type.name for e in node.raft.raft_log.all_entries()]
+    kinds = [e.entry_type.name for e in all_entries(node.raft.raft_log)]
     assert kinds == ["EntryNormal", "EntryConfChange", "EntryNormal"]
 
 
@@ -417,7 +418,7 @@ def test_a_new_leader_makes_no_change_before_its_first_commit_is_applied() -> No
     node.step(Message(M.MsgRequestVoteResponse, 1, 2, 2))
     persist(node)
     node.propose_conf_change(b"", ConfChange(ConfChangeType.RemoveNode, 3))
-    assert node.raft.raft_log.all_entries()[-1].data == b""
+    assert all_entries(node.raft.raft_log)[-1].data == b""
 
 
 def test_a_transfer_stops_proposals_or_it_never_ends() -> None:
@@ -493,4 +494,4 @@ def test_one_message_twice_is_not_one_entry_twice() -> None:
     (m,) = sent(group[2], M.MsgPropose)
     group[1].step(m)
     group[1].step(m)
-    assert [e.index for e in group[1].raft.raft_log.all_entries()] == [1, 2, 3]
+    assert [e.index for e in all_entries(group[1].raft.raft_log)] == [1, 2, 3]

@@ -8,15 +8,9 @@ from typing import Any
 
 import pytest
 
-from flaredb.raft import (
-    ConfState,
-    MemStorage,
-    Message,
-    MessageType,
-    RawNode,
-    ReadOnlyOption,
-    StateRole,
-)
+from flaredb.raft import ConfState, Message, MessageType, RawNode, ReadOnlyOption, StateRole
+from tests.raft.driving import set_election_timeout
+from tests.raft.memory_storage import MemStorage
 
 from .group import Group, config, persist
 
@@ -38,7 +32,7 @@ def may_elect(group: Group, voter: int, candidate: int) -> bool:
     probe = group[voter]
     last = probe.raft.raft_log
     ask = Message(M.MsgRequestVote, voter, candidate, probe.raft.term + 1, last.last_term(), last.last_index())
-    spare = RawNode(config(voter, applied=last.applied, **LEASES), probe.store(), random.Random(0))
+    spare = RawNode(config(voter, applied=last.applied, **LEASES), probe.raft.raft_log.store, random.Random(0))
     spare.raft.term, spare.raft.vote, spare.raft.leader_id = probe.raft.term, probe.raft.vote, probe.raft.leader_id
     spare.raft.election_elapsed = probe.raft.election_elapsed
     spare.raft.ticks_since_leader = probe.raft.ticks_since_leader
@@ -63,7 +57,7 @@ def test_a_lease_ends_before_any_quorum_may_elect_another(order: tuple[int, ...]
 
 
 def _tick_without_campaign(node: RawNode) -> None:
-    node.raft.set_randomized_election_timeout(19)
+    set_election_timeout(node, 19)
     node.tick()
 
 

@@ -16,10 +16,8 @@ from flaredb.raft import (
     ConfChangeType,
     ConfChangeV2,
     Config,
-    ConfigInvalid,
     ConfState,
     HardState,
-    MemStorage,
     Message,
     MessageType,
     ProposalDropped,
@@ -29,6 +27,9 @@ from flaredb.raft import (
     SnapshotMetadata,
     StateRole,
 )
+from flaredb.raft.errors import ConfigInvalid
+from tests.raft.driving import all_entries
+from tests.raft.memory_storage import MemStorage
 
 from .group import Group, config, entry, log_of, make_node, persist, sent
 
@@ -50,7 +51,7 @@ def leader_of_three(**options: Any) -> RawNode:
 
 
 def terms_of(node: RawNode) -> list[int]:
-    return [e.term for e in node.raft.raft_log.all_entries()]
+    return [e.term for e in all_entries(node.raft.raft_log)]
 
 
 # Section 5.1: terms.
@@ -360,11 +361,11 @@ def test_5_3_a_leader_never_changes_its_own_entries() -> None:
     node = leader_of_three()
     node.propose(b"", b"x")
     persist(node)
-    before = list(node.raft.raft_log.all_entries())
+    before = list(all_entries(node.raft.raft_log))
     node.step(Message(M.MsgAppend, 1, 2, 1, entries=[entry(1, 1, b"other")]))
     node.step(Message(M.MsgAppendResponse, 1, 2, 1, index=2, reject=True, reject_hint=0))
     persist(node)
-    assert node.raft.raft_log.all_entries()[: len(before)] == before
+    assert all_entries(node.raft.raft_log)[: len(before)] == before
 
 
 def test_5_3_one_refusal_per_term_of_disagreement() -> None:
@@ -483,7 +484,7 @@ def test_5_5_a_restarted_node_continues_from_what_it_stored() -> None:
     group.elect(1)
     group[1].propose(b"", b"x")
     group.settle()
-    store = group[2].store()
+    store = group[2].raft.raft_log.store
     again = RawNode(config(2, applied=group[2].raft.raft_log.applied), store, random.Random(0))
     assert (again.raft.term, again.raft.vote, again.raft.state) == (1, 1, StateRole.Follower)
     group.nodes[2] = again
@@ -603,7 +604,7 @@ def test_7_a_leader_sends_a_snapshot_when_it_has_discarded_the_next_entry() -> N
     persist(node)
     node.step(Message(M.MsgAppendResponse, 1, 2, 1, index=4))
     persist(node)
-    store = node.store()
+    store = node.raft.raft_log.store
     assert isinstance(store, MemStorage)
     store.compact(4)
     node.report_unreachable(3)
@@ -660,7 +661,7 @@ def test_8_a_new_leader_appends_an_empty_entry_of_its_term() -> None:
     node.campaign()
     persist(node)
     node.step(Message(M.MsgRequestVoteResponse, 1, 2, 2))
-    last = node.raft.raft_log.all_entries()[-1]
+    last = all_entries(node.raft.raft_log)[-1]
     assert (last.term, last.index, last.data) == (2, 3, b"")
 
 

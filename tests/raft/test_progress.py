@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import Inflights, Progress, ProgressState, RaftInvariantError
+from flaredb.raft import Progress, ProgressState
+from flaredb.raft.errors import RaftInvariantError
+from flaredb.raft.progress import Inflights
 
 
 def test_the_window_is_full_at_its_count_and_frees_by_index() -> None:
@@ -30,9 +32,9 @@ def test_the_window_is_full_at_its_bytes_although_the_last_message_crosses_them(
     assert ins.full()
     ins.free_to(1)
     assert (ins.used_bytes, ins.full()) == (400, True)
-    ins.free_first_one()
+    ins.free_to(2)
     assert (ins.used_bytes, ins.count()) == (0, 0)
-    ins.free_first_one()
+    ins.free_to(2)
 
 
 def test_the_window_follows_what_is_acknowledged():

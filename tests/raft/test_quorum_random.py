@@ -17,10 +17,9 @@ from flaredb.raft import (
     ConfChangeType,
     ConfChangeV2,
     Configuration,
-    JointConfig,
-    VoteResult,
 )
 from flaredb.raft.confchange import changed
+from flaredb.raft.quorum import JointConfig, VoteResult
 from flaredb.raft.tracker import ProgressTracker
 from tests.marks import nightly_after
 

@@ -4,17 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import (
-    Compacted,
-    ConfState,
-    Entry,
-    MemStorage,
-    RaftInvariantError,
-    RaftLog,
-    Snapshot,
-    SnapshotMetadata,
-    Unstable,
-)
+from flaredb.raft import Compacted, ConfState, Entry, Snapshot, SnapshotMetadata
+from flaredb.raft.errors import RaftInvariantError
+from flaredb.raft.raft_log import RaftLog
+from flaredb.raft.unstable import Unstable
+from tests.raft.driving import all_entries
+from tests.raft.memory_storage import MemStorage
 
 from .group import entry, log_of
 
@@ -60,12 +55,12 @@ def test_a_gap_in_the_tail_is_a_broken_invariant() -> None:
         unstable.truncate_and_append([entry(1, 6)])
 
 
-def test_terms_of_the_tail_and_of_the_waiting_snapshot_are_known() -> None:
+def test_the_last_index_is_that_of_the_tail_or_of_the_waiting_snapshot() -> None:
     unstable = Unstable(1)
     unstable.restore(snapshot(4, 3))
+    assert unstable.maybe_last_index() == 4
     unstable.truncate_and_append([entry(5, 5)])
-    assert [unstable.maybe_term(i) for i in (3, 4, 5, 6)] == [None, 3, 5, None]
-    assert (unstable.maybe_first_index(), unstable.maybe_last_index()) == (5, 5)
+    assert unstable.maybe_last_index() == 5
 
 
 def test_only_the_exact_last_entry_becomes_stable() -> None:
@@ -187,7 +182,7 @@ def test_a_followers_append(
     log = mixed()
     log.commit_to(1)
     assert log.maybe_append(prev[1], prev[0], commit, [entry(t, i) for t, i in entries]) == last
-    assert (log.committed, [e.term for e in log.all_entries()]) == (committed, terms)
+    assert (log.committed, [e.term for e in all_entries(log)]) == (committed, terms)
     assert (log.tail_index, log.tail_term) == (len(terms), terms[-1])
 
 

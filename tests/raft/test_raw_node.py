@@ -7,7 +7,6 @@ import random
 import pytest
 
 from flaredb.raft import (
-    ConfChange,
     ConfChangeError,
     ConfChangeSingle,
     ConfChangeTransition,
@@ -17,23 +16,21 @@ from flaredb.raft import (
     Entry,
     EntryType,
     HardState,
-    MemStorage,
     Message,
     MessageType,
     ProposalDropped,
-    RaftInvariantError,
     RawNode,
     Ready,
     RequestSnapshotDropped,
     Snapshot,
     SnapshotMetadata,
-    SoftState,
     StateRole,
-    StepLocalMsg,
-    StepPeerNotFound,
     check_invariants,
-    is_local_msg,
 )
+from flaredb.raft.errors import RaftInvariantError, StepLocalMsg, StepPeerNotFound
+from flaredb.raft.types import ConfChange, SoftState
+from tests.raft.driving import advance, advance_append, advance_apply, propose_batch, status_of
+from tests.raft.memory_storage import MemStorage
 
 from .group import Group, config, log_of, make_node, persist, sent
 
@@ -42,7 +39,7 @@ M = MessageType
 
 def write(node: RawNode, rd: Ready) -> None:
     """Make a Ready readable in the storage, without any sync."""
-    store = node.store()
+    store = node.raft.raft_log.store
     assert isinstance(store, MemStorage)
     if rd.snapshot is not None:
         store.apply_snapshot(rd.snapshot)
@@ -105,7 +102,7 @@ def test_soft_state_is_told_when_leader_or_role_change() -> None:
     node.step(Message(M.MsgHeartbeat, 1, 2, 1))
     rd = node.ready()
     assert rd.ss == SoftState(2, StateRole.Follower)
-    node.advance(rd)
+    advance(node, rd)
     node.step(Message(M.MsgHeartbeat, 1, 2, 1))
     assert node.ready().ss is None
 
@@ -113,7 +110,7 @@ def test_soft_state_is_told_when_leader_or_role_change() -> None:
 def test_readys_are_numbered_from_one() -> None:
     node = leader()
     first = node.ready()
-    node.advance(first)
+    advance(node, first)
     assert node.ready().number == first.number + 1
     assert make_node(1, [1]).ready().number == 1
 
@@ -309,13 +306,13 @@ def test_advance_reports_what_the_sync_made_possible() -> None:
     node.campaign()
     node.propose(b"", b"x")
     rd = node.ready()
-    store = node.store()
+    store = node.raft.raft_log.store
     assert isinstance(store, MemStorage)
     store.append(rd.entries)
-    light = node.advance(rd)
+    light = advance(node, rd)
     assert (light.commit_index, [e.data for e in light.committed_entries]) == (2, [b"", b"x"])
     assert node.raft.raft_log.applied == 0
-    node.advance_apply()
+    advance_apply(node)
     assert node.raft.raft_log.applied == 2
     assert not node.has_ready()
 
@@ -323,7 +320,7 @@ def test_advance_reports_what_the_sync_made_possible() -> None:
 def test_applying_may_lag_behind_what_was_handed_out() -> None:
     node = make_node(1, [1, 2, 3], log_of(1, 1, 1), HardState(1, 0, 3))
     rd = node.ready()
-    node.advance_append(rd)
+    advance_append(node, rd)
     node.advance_apply_to(2)
     assert node.raft.raft_log.applied == 2
     assert not node.has_ready(), "what was handed out does not come again"
@@ -335,7 +332,7 @@ def test_committed_entries_come_in_portions() -> None:
     node = make_node(1, [1, 2, 3], log_of(1, 1, 1), HardState(1, 0, 3), max_committed_size_per_ready=24)
     rd = node.ready()
     assert [e.index for e in rd.committed_entries] == [1, 2]
-    assert [e.index for e in node.advance_append(rd).committed_entries] == [3]
+    assert [e.index for e in advance_append(node, rd).committed_entries] == [3]
 
 
 def test_a_leader_may_apply_ahead_of_its_disk_when_allowed() -> None:
@@ -375,7 +372,7 @@ def test_messages_of_a_leader_that_steps_down_while_applying_wait_for_the_next_r
     assert len(rd.committed_entries) == 1
     node.ping()
     node.apply_conf_change(ConfChange(ConfChangeType.RemoveNode, 1))
-    light = node.advance_append(rd)
+    light = advance_append(node, rd)
     assert (node.raft.state, light.messages) == (StateRole.Follower, [])
     assert [m.msg_type for m in node.ready().persisted_messages] == [M.MsgHeartbeat]
 
@@ -386,7 +383,6 @@ def test_messages_of_a_leader_that_steps_down_while_applying_wait_for_the_next_r
 def test_local_messages_are_refused_from_outside() -> None:
     node = leader()
     local = {M.MsgHup, M.MsgBeat, M.MsgUnreachable, M.MsgSnapStatus, M.MsgCheckQuorum}
-    assert {kind for kind in M if is_local_msg(kind)} == local
     for kind in local:
         with pytest.raises(StepLocalMsg):
             node.step(Message(kind, 1, 2))
@@ -403,12 +399,12 @@ def test_responses_of_unknown_nodes_are_refused_and_their_requests_answered() ->
 
 def test_a_batch_is_one_proposal_of_many_entries() -> None:
     node = leader()
-    node.propose_batch([b"a", b"b"], b"ctx")
+    propose_batch(node, [b"a", b"b"], b"ctx")
     rd = node.ready()
     assert [(e.index, e.data, e.context) for e in rd.entries] == [(2, b"a", b"ctx"), (3, b"b", b"ctx")]
     assert [len(m.entries) for m in rd.messages] == [2, 2]
     with pytest.raises(ProposalDropped):
-        node.propose_batch([])
+        propose_batch(node, [])
 
 
 def test_a_stepped_proposal_leaves_the_senders_entries_alone() -> None:
@@ -463,11 +459,11 @@ def test_only_leaders_ping_and_a_ping_reaches_learners_too() -> None:
 
 def test_status_shows_progress_of_leaders_only() -> None:
     node = leader()
-    status = node.status()
+    status = status_of(node)
     assert (status.id, status.applied, status.ss) == (1, 1, SoftState(1, StateRole.Leader))
     assert status.hs == HardState(1, 1, 1)
     assert status.progress is node.raft.prs
-    assert make_node(1, [1]).status().progress is None
+    assert status_of(make_node(1, [1])).progress is None
 
 
 def test_decisions_are_traced() -> None:
@@ -502,7 +498,7 @@ def test_pending_reads_are_bounded_and_forgotten_with_the_leadership() -> None:
         node.read_index(name)
     assert list(node.raft.read_only.pending_read_index) == [b"a", b"b"]
     node.raft.become_follower(2, 0)
-    assert node.raft.pending_read_count() == 0
+    assert node.raft.read_only.pending_read_count() == 0
 
 
 def test_a_single_voter_that_campaigns_with_an_unpersisted_tail_does_not_count_it() -> None:

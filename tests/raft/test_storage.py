@@ -4,17 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import (
-    Compacted,
-    ConfState,
-    HardState,
-    MemStorage,
-    Snapshot,
-    SnapshotMetadata,
-    SnapshotOutOfDate,
-    SnapshotTemporarilyUnavailable,
-    Unavailable,
-)
+from flaredb.raft import Compacted, ConfState, HardState, Snapshot, SnapshotMetadata, Unavailable
+from tests.raft.memory_storage import MemStorage, SnapshotOutOfDate
 
 from .group import entry, log_of
 
@@ -85,8 +76,7 @@ def test_a_snapshot_is_made_of_the_saved_commit_index() -> None:
     snap = store.snapshot(0, 2)
     assert snap is not None
     assert (snap.metadata.index, snap.metadata.term, snap.metadata.conf_state.voters) == (4, 2, [1, 2, 3])
-    with pytest.raises(SnapshotTemporarilyUnavailable):
-        store.snapshot(5, 2)
+    assert store.snapshot(5, 2) is None
 
 
 def test_a_made_snapshot_is_given_until_compaction_passes_it() -> None:
@@ -106,14 +96,13 @@ def test_a_snapshot_may_be_unavailable_once() -> None:
     store = stored()
     store.commit_to(5)
     store.trigger_snap_unavailable()
-    with pytest.raises(SnapshotTemporarilyUnavailable):
-        store.snapshot(0, 2)
+    assert store.snapshot(0, 2) is None
     assert store.snapshot(0, 2) is not None
 
 
 def test_a_configuration_is_initialised_once_and_copied_out() -> None:
     store = MemStorage()
-    assert not store.initial_state().initialized()
+    assert not store.initial_state().conf_state.voters
     store.initialize_with_conf_state(ConfState([1]))
     store.initial_state().conf_state.voters.append(2)
     assert store.initial_state().conf_state.voters == [1]

@@ -24,7 +24,6 @@ from flaredb.raft import (
     EntryType,
     HardState,
     LeaseClock,
-    MemStorage,
     Message,
     MessageType,
     RaftError,
@@ -35,6 +34,8 @@ from flaredb.raft import (
 )
 from flaredb.store.config import StoreConfig
 from flaredb.store.replicas.peer import _raft_config
+from tests.raft.driving import advance_apply
+from tests.raft.memory_storage import MemStorage
 
 IDS = (1, 2, 3, 4)
 STEPS = 1_200
@@ -122,7 +123,7 @@ class Replica:
                 self.storage.set_conf_state(self.node.apply_conf_change(decode_conf_change_v2(entry.data)))
         if entries:
             self.storage.create_snapshot(entries[-1].index, self.storage.conf_state())
-        self.node.advance_apply()
+        advance_apply(self.node)
 
     def sync(self):
         for number, messages in self.unsynced:

@@ -13,10 +13,11 @@ from unittest.mock import patch
 
 import pytest
 
-from flaredb.raft import ConfState, HardState, MemStorage, MessageType, RawNode, StateRole
+from flaredb.raft import ConfState, HardState, MessageType, RawNode, StateRole
 from flaredb.raft.raft import Raft
 from tests.raft import test_historic
 from tests.raft.group import Group, config, log_of
+from tests.raft.memory_storage import MemStorage
 from tests.scenarios.promises import breaks, promise
 
 M = MessageType

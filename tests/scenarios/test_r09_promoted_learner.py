@@ -12,24 +12,15 @@ from unittest.mock import patch
 
 from flaredb.model.ids import StoreId
 from flaredb.model.orders import ChangePeers, PeerChange
-from flaredb.raft import (
-    ConfChange,
-    ConfChangeType,
-    ConfState,
-    HardState,
-    MemStorage,
-    Message,
-    MessageType,
-    RawNode,
-    StateRole,
-    election,
-)
+from flaredb.raft import ConfChangeType, ConfState, HardState, Message, MessageType, RawNode, StateRole, election
+from flaredb.raft.types import ConfChange
 from flaredb.store.messages import RaftReceived
 from flaredb.store.replication import raft_storage
 from flaredb.wire.peers.envelopes import RaftEnvelope
 from flaredb.wire.states import ApplyState
 from tests.raft import test_historic
 from tests.raft.group import Group, config
+from tests.raft.memory_storage import MemStorage
 from tests.scenarios.promises import breaks, promise
 from tests.store.harness import Cluster, put
 from tests.store.move_rig import ADD, LEARNER, NEW, cluster, follower_of

@@ -11,21 +11,21 @@ from typing import Any
 from unittest.mock import patch
 
 from flaredb.raft import (
-    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
     ConfState,
-    MemStorage,
     MessageType,
     RawNode,
     StateRole,
 )
 from flaredb.raft.quorum import JointConfig, committed_index
 from flaredb.raft.tracker import ProgressTracker
+from flaredb.raft.types import ConfChange
 from tests.raft import test_historic
 from tests.raft.group import Group, config
+from tests.raft.memory_storage import MemStorage
 from tests.scenarios.promises import breaks, promise
 from tests.store.replicas import test_move
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flaredb.raft import RaftLog
+from flaredb.raft.raft_log import RaftLog
 from flaredb.sim.options import Sickness
 from flaredb.sim.scenarios.sickness import SickRun
 from flaredb.sim.system.disk import DiskSpeed

@@ -88,8 +88,6 @@ class Config:
     first_start: bool = False
     """True when this replica never ran before (bootstrap, split): it gave no lease promise that it could have
     forgotten, so with LeaseBased it may vote at once instead of after an election timeout."""
-    max_uncommitted_size: int = NO_LIMIT
-    """Bytes of data proposed and not yet handed out as committed; beyond it proposals are dropped."""
     max_apply_unpersisted_log_limit: int = 0
     """How many entries a leader may hand out as committed beyond what it has persisted itself."""
     min_inflight_bytes: int = NO_LIMIT
@@ -128,7 +126,6 @@ class Config:
                 (self.lease_clock is None) == (self.lease_length == 0),
                 "lease_clock and lease_length go together: a length is counted by some clock",
             ),
-            (self.max_uncommitted_size >= self.max_size_per_msg, "max_uncommitted_size is below max_size_per_msg"),
         )
         for holds, reason in rules:
             if not holds:

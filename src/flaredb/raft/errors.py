@@ -29,8 +29,7 @@ class ProposalDropped(RaftError):
     """The proposal did not enter the log and never will; propose again, perhaps elsewhere.
 
     Raised when there is no leader, when the leader is no longer a member, while leadership is being transferred,
-    when the limit of uncommitted bytes is reached, when forwarding is disabled, or when a proposed configuration
-    change cannot be decoded.
+    when forwarding is disabled, or when a proposed configuration change cannot be decoded.
     """
 
 
@@ -57,14 +56,6 @@ class Compacted(StorageError):
 
 class Unavailable(StorageError):
     """The index is above the storage's last index, or inside it but not readable."""
-
-
-class SnapshotOutOfDate(StorageError):
-    """A snapshot to install ends before what the storage already holds; installing it would go back."""
-
-
-class SnapshotTemporarilyUnavailable(StorageError):
-    """The storage has no snapshot yet and is making one; the core asks again after the next heartbeat answer."""
 
 
 class RaftInvariantError(AssertionError):

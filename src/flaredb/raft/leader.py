@@ -15,7 +15,6 @@ from .errors import (
     ConfChangeError,
     ProposalDropped,
     RaftInvariantError,
-    SnapshotTemporarilyUnavailable,
     StorageError,
 )
 from .progress import Progress, ProgressState
@@ -125,11 +124,6 @@ def propose(r: Raft, entries: list[Entry], local: bool) -> None:
     if r.lead_transferee is not None:
         raise ProposalDropped(f"leadership is being transferred to {r.lead_transferee}")
     log = r.raft_log
-    limit = r.max_uncommitted_size
-    size_bytes = 0 if limit is None else sum([len(e.data) for e in entries])
-    # An empty entry always passes, and anything does while nothing is uncommitted: no proposal is too large for good.
-    if limit is not None and size_bytes and r.uncommitted_size and r.uncommitted_size + size_bytes > limit:
-        raise ProposalDropped(f"{r.uncommitted_size} bytes are uncommitted, limit {limit}")
     index = log.tail_index
     term = r.term
     pending = r.pending_conf_index
@@ -140,7 +134,6 @@ def propose(r: Raft, entries: list[Entry], local: bool) -> None:
         entry.term = term
         entry.index = index
     r.pending_conf_index = pending
-    r.uncommitted_size += size_bytes
     log.append(entries)
     bcast_append(r)
 
@@ -187,13 +180,6 @@ def maybe_auto_leave(r: Raft) -> None:
         r.pending_conf_index = index
         r.trace("leaves the joint configuration")
         bcast_append(r)
-
-
-def reduce_uncommitted_size(r: Raft, entries: list[Entry]) -> None:
-    """Entries were handed out as committed."""
-    if r.max_uncommitted_size is not None and r.state is _LEADER:
-        size = sum([len(e.data) for e in entries if e.index > r.uncommitted_tail_index])
-        r.uncommitted_size = max(0, r.uncommitted_size - size)
 
 
 # Replication.
@@ -305,10 +291,7 @@ def _take_snapshot(r: Raft, to: int, pr: Progress) -> Snapshot | None:
     waiting = r.raft_log.unstable.snapshot
     if waiting is not None and waiting.metadata.index >= pr.pending_request_snapshot:
         return waiting
-    try:
-        return r.raft_log.store.snapshot(pr.pending_request_snapshot, to)
-    except SnapshotTemporarilyUnavailable:
-        return None
+    return r.raft_log.store.snapshot(pr.pending_request_snapshot, to)
 
 
 def maybe_commit(r: Raft) -> bool:

@@ -81,11 +81,6 @@ class Inflights:
             grown_bytes -= self.used_bytes
         self.capacity_bytes = grown_bytes if grown_bytes < self._bytes_max else self._bytes_max
 
-    def free_first_one(self) -> None:
-        """Let one message more be sent although nothing was answered."""
-        if self._indexes:
-            self.free_to(self._indexes[0])
-
     def shrink(self) -> None:
         """An election timeout has passed."""
         self.capacity_bytes = max(self.capacity_bytes // 2, self._bytes_min)

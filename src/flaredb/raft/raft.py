@@ -32,7 +32,6 @@ from .types import (
     MessageType,
     ReadState,
     Snapshot,
-    SoftState,
     StateRole,
 )
 
@@ -83,7 +82,6 @@ class Raft:
         "max_election_timeout",
         "max_msg_size",
         "max_pending_reads",
-        "max_uncommitted_size",
         "min_election_timeout",
         "msgs",
         "pending_conf_index",
@@ -101,8 +99,6 @@ class Raft:
         "term",
         "ticks",
         "ticks_since_leader",
-        "uncommitted_size",
-        "uncommitted_tail_index",
         "vote",
     )
 
@@ -156,14 +152,9 @@ class Raft:
     def _init_limits(self, config: Config) -> None:
         self.max_msg_size = _limit(config.max_size_per_msg)
         self.max_committed_size_per_ready = _limit(config.max_committed_size_per_ready)
-        self.max_uncommitted_size = _limit(config.max_uncommitted_size)
         self.max_apply_unpersisted_log_limit = config.max_apply_unpersisted_log_limit
         self.max_pending_reads = config.max_pending_reads
         self.inflight_bytes_counted = config.max_inflight_bytes < NO_LIMIT
-        self.uncommitted_size = 0
-        """Bytes of data proposed in this leadership and not yet handed out as committed."""
-        self.uncommitted_tail_index = 0
-        """Last index when this leadership began; entries up to it are not in uncommitted_size."""
         self.skip_bcast_commit = config.skip_bcast_commit
         self.batch_append = config.batch_append
         self.disable_proposal_forwarding = config.disable_proposal_forwarding
@@ -202,17 +193,9 @@ class Raft:
         if self._trace is not None:
             self._trace(f"{self.id} {line}")
 
-    def soft_state(self) -> SoftState:
-        """The state that need not survive a crash."""
-        return SoftState(self.leader_id, self.state)
-
     def hard_state(self) -> HardState:
         """The state that must survive a crash."""
         return HardState(self.term, self.vote, self.raft_log.committed)
-
-    def store(self) -> Storage:
-        """The storage given at the start."""
-        return self.raft_log.store
 
     def snap(self) -> Snapshot | None:
         """The received snapshot that waits to be stored."""
@@ -259,23 +242,6 @@ class Raft:
     def should_bcast_commit(self) -> bool:
         """True when followers are told of a new commit index at once."""
         return not self.skip_bcast_commit or self.has_pending_conf()
-
-    def pending_read_count(self) -> int:
-        """Reads that wait for their round."""
-        return self.read_only.pending_read_count()
-
-    def ready_read_count(self) -> int:
-        """Reads that the next Ready will hand out."""
-        return len(self.read_states)
-
-    def set_priority(self, priority: int) -> None:
-        """Change this node's priority."""
-        self.priority = priority
-
-    def set_randomized_election_timeout(self, ticks: int) -> None:
-        """Set the timeout of the running wait; for tests."""
-        assert self.min_election_timeout <= ticks < self.max_election_timeout, "outside the configured range"
-        self.randomized_election_timeout = ticks
 
     # Time.
 
@@ -420,8 +386,6 @@ class Raft:
         self.leader_id = self.id
         self._become(_LEADER)
         log = self.raft_log
-        self.uncommitted_size = 0
-        self.uncommitted_tail_index = log.tail_index
         log.max_apply_unpersisted_log_limit = self.max_apply_unpersisted_log_limit
         own = self.prs.progress[self.id]
         own.become_replicate()
@@ -434,7 +398,7 @@ class Raft:
     def lead_again(self, index: int) -> None:
         """Resume leading this term after hibernation; the log is committed and applied up to ``index`` (quiet.py)."""
         self._become(_LEADER)
-        self.pending_conf_index = self.uncommitted_tail_index = index
+        self.pending_conf_index = index
         self.raft_log.max_apply_unpersisted_log_limit = self.max_apply_unpersisted_log_limit
 
     # Persistence and applying, reported by RawNode.

@@ -264,7 +264,3 @@ class RaftLog:
         """True when next_entries_since would return something."""
         high = self._applicable_to() + 1
         return high > since_idx + 1 and high > self.first_index()
-
-    def all_entries(self) -> list[Entry]:
-        """Every entry that can be read; for tests."""
-        return self.entries(self.first_index(), None)

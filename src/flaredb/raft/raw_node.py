@@ -4,15 +4,14 @@ The contract of a Ready, in this order: 1 stage snapshot, entries and hard state
 2 send `messages`; 3 sync if must_sync; 4 when this Ready and all earlier ones are persisted, send `persisted_messages`;
 5 apply `committed_entries`.
 
-Synchronous use: `ready()`, 1 to 5, `advance(rd)`, handle the LightReady, `advance_apply()`. Asynchronous use:
-`ready()`, 1, 2, `advance_append_async(rd)`, and when the sync is done `on_persist_ready(rd.number)`, 4; further Readys
-may come in between.
+The calls are `ready()`, 1, 2, `advance_append_async(rd)`, and when the sync is done `on_persist_ready(rd.number)`, 4;
+further Readys may come in between. `advance_apply_to` follows 5.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 from typing import Final
 
@@ -24,7 +23,6 @@ from .quiet import Rest
 from .raft import Raft
 from .steady import SteadyNode
 from .storage import Storage
-from .tracker import ProgressTracker
 from .types import (
     ConfChange,
     ConfChangeV2,
@@ -63,11 +61,6 @@ _RESPONSES: Final = frozenset(
 )
 
 
-def is_local_msg(kind: MessageType) -> bool:
-    """True for messages that only the node itself may produce."""
-    return kind in _LOCAL
-
-
 @dataclass(slots=True)
 class Ready:
     """What is to be done now; see the order above."""
@@ -94,32 +87,8 @@ class Ready:
     """True exactly when term, vote, entries or a snapshot are to be stored. A commit index alone needs no sync."""
 
 
-@dataclass(slots=True)
-class LightReady:
-    """What became possible because a Ready was persisted."""
-
-    commit_index: int | None
-    """The new commit index, if it moved; need not be stored."""
-    committed_entries: list[Entry]
-    """To be applied."""
-    messages: list[Message]
-    """To be sent."""
-
-
-@dataclass(slots=True)
-class Status:
-    """A look at a node."""
-
-    id: int
-    hs: HardState
-    ss: SoftState
-    applied: int
-    progress: ProgressTracker | None = field(repr=False)
-    """The members' progress; leaders only. Live, not a copy."""
-
-
 class RawNode(SteadyNode):
-    """One replica of one group. Not thread-safe; call nothing between `ready()` and its `advance*` but
+    """One replica of one group. Not thread-safe; call nothing between `ready()` and `advance_append_async` but
     `apply_conf_change`.
 
     Invariants: _records are the Readys not persisted yet, by ascending number; _advanced is the last Ready given back;
@@ -188,13 +157,6 @@ class RawNode(SteadyNode):
         Errors: ProposalDropped.
         """
         self._propose([Entry(_NORMAL, 0, 0, data, context)])
-
-    def propose_batch(self, datas: Iterable[bytes], context: bytes = b"") -> None:
-        """Propose an entry per item, all or none of them, in one go.
-
-        Errors: ProposalDropped.
-        """
-        self._propose([Entry(_NORMAL, 0, 0, data, context) for data in datas])
 
     def propose_conf_change(self, context: bytes, cc: ConfChange | ConfChangeV2) -> None:
         """Propose a configuration change. If one is pending, or the change does not fit a joint configuration, an
@@ -331,7 +293,7 @@ class RawNode(SteadyNode):
         return messages
 
     def ready(self) -> Ready:
-        """Everything that is to be done now. Hand it to one of the advance functions before the next input."""
+        """Everything that is to be done now. Hand it to `advance_append_async` before the next input."""
         raft = self.raft
         log = raft.raft_log
         term, vote, commit, state = raft.term, raft.vote, log.committed, raft.state
@@ -418,32 +380,6 @@ class RawNode(SteadyNode):
         if index:
             self.raft.on_persist_entries(index, term)
 
-    def advance_append(self, rd: Ready) -> LightReady:
-        """The Ready, and with it every earlier one, is persisted; advance_apply_to follows for what was applied."""
-        self.advance_append_async(rd)
-        self.on_persist_ready(rd.number)
-        raft = self.raft
-        committed = self.take_committed()
-        messages: list[Message] = []
-        # A node that has lost leadership meanwhile, by a change that removed it, has its messages in the next Ready.
-        if raft.msgs and raft.state is _LEADER and raft.term == self._prev_term and raft.vote == self._prev_vote:
-            messages, raft.msgs = raft.msgs, messages
-        commit_index = None
-        if raft.raft_log.committed > self._prev_commit:
-            commit_index = self._prev_commit = raft.raft_log.committed
-        return LightReady(commit_index, committed, messages)
-
-    def advance(self, rd: Ready) -> LightReady:
-        """As advance_append, and what the Ready handed out is applied too; advance_apply follows for the rest."""
-        applied = self._since_index
-        light = self.advance_append(rd)
-        self.advance_apply_to(applied)
-        return light
-
-    def advance_apply(self) -> None:
-        """Everything handed out is applied."""
-        self.raft.commit_apply(self._since_index)
-
     def advance_apply_to(self, applied: int) -> None:
         """Everything up to this index is applied.
 
@@ -451,40 +387,15 @@ class RawNode(SteadyNode):
         """
         self.raft.commit_apply(applied)
 
-    # Looking.
-
     @property
     def is_vote_persisted(self) -> bool:
         """True if term and vote of all Readys so far survive a crash."""
         return not self._unsynced_vote
 
-    def status(self) -> Status:
-        """The node's state now."""
-        raft = self.raft
-        return Status(
-            raft.id,
-            raft.hard_state(),
-            raft.soft_state(),
-            raft.raft_log.applied,
-            raft.prs if raft.state is _LEADER else None,
-        )
-
-    def snap(self) -> Snapshot | None:
-        """The received snapshot that waits to be stored."""
-        return self.raft.snap()
-
-    def store(self) -> Storage:
-        """The storage given at the start."""
-        return self.raft.store()
-
     def set_priority(self, priority: int) -> None:
         """Change this node's election priority."""
         self.raft.priority = priority
 
-    def skip_bcast_commit(self, skip: bool) -> None:
-        """Change Config.skip_bcast_commit of the running node."""
-        self.raft.skip_bcast_commit = skip
-
-    def set_batch_append(self, batch_append: bool) -> None:
-        """Change Config.batch_append of the running node."""
-        self.raft.batch_append = batch_append
+    def snap(self) -> Snapshot | None:
+        """The received snapshot that waits to be stored."""
+        return self.raft.snap()

@@ -155,7 +155,6 @@ class SteadyNode(NodeView):
             or self._unsynced_vote
             or raft.msgs
             or raft.lead_transferee is not None
-            or raft.max_uncommitted_size is not None
             or me not in progress
         ):
             return None
@@ -259,6 +258,4 @@ class SteadyNode(NodeView):
         entries = raft.raft_log.next_entries_since(self._since_index, raft.max_committed_size_per_ready)
         if entries:
             self._since_index = entries[-1].index
-            if raft.max_uncommitted_size is not None:
-                leader.reduce_uncommitted_size(raft, entries)
         return entries

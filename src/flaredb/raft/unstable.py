@@ -20,23 +20,11 @@ class Unstable:
         self.entries: list[Entry] = []
         self.snapshot: Snapshot | None = None
 
-    def maybe_first_index(self) -> int | None:
-        """The first index of the log, if a waiting snapshot decides it."""
-        return None if self.snapshot is None else self.snapshot.metadata.index + 1
-
     def maybe_last_index(self) -> int | None:
         """The last index of the log, if it is here and not in the storage."""
         if self.entries:
             return self.offset + len(self.entries) - 1
         return None if self.snapshot is None else self.snapshot.metadata.index
-
-    def maybe_term(self, idx: int) -> int | None:
-        """The term at idx, if it is known here."""
-        if idx < self.offset:
-            snap = self.snapshot
-            return snap.metadata.term if snap is not None and snap.metadata.index == idx else None
-        at = idx - self.offset
-        return self.entries[at].term if at < len(self.entries) else None
 
     def stable_entries(self, index: int, term: int) -> None:
         """Everything up to (index, term), which is the last entry here, is readable in the storage now."""

@@ -18,8 +18,8 @@ from flaredb.raft import (
     Entry,
     EntryType,
     MessageType,
-    encode_conf_change_v2,
 )
+from flaredb.raft.confchange_codec import encode_conf_change_v2
 from flaredb.store.messages import (
     Effect,
     LeadersHandedOver,

@@ -1,19 +1,19 @@
-"""One stable line for every type: the same in logs, in golden files and in error messages."""
+"""One stable line for every type of Raft, for golden files and for the messages of failed tests."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from .confchange_codec import decode_entry
-from .errors import CodecError
-from .progress import Inflights, Progress
-from .quorum import JointConfig
-from .raft import Raft
-from .raft_log import RaftLog
-from .raw_node import LightReady, RawNode, Ready, Status
-from .tracker import Configuration, ProgressTracker
-from .types import (
+from flaredb.raft.confchange_codec import decode_entry
+from flaredb.raft.errors import CodecError
+from flaredb.raft.progress import Inflights, Progress
+from flaredb.raft.quorum import JointConfig
+from flaredb.raft.raft import Raft
+from flaredb.raft.raft_log import RaftLog
+from flaredb.raft.raw_node import RawNode, Ready
+from flaredb.raft.tracker import Configuration, ProgressTracker
+from flaredb.raft.types import (
     ConfChange,
     ConfChangeSingle,
     ConfChangeType,
@@ -28,6 +28,7 @@ from .types import (
     Snapshot,
     SoftState,
 )
+from tests.raft.driving import LightReady, Status
 
 _CHANGE_LETTER = {
     ConfChangeType.AddNode: "v",
