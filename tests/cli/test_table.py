@@ -342,3 +342,10 @@ def test_a_table_without_field_types_keeps_its_values_and_expiry_times(db, books
     forget_types()
     done("import", "books", file)
     assert (rows(), books.ttl("2"), bool(books.check())) == (before, math.inf, True)
+
+
+def test_an_unreadable_definition_hides_no_other_table(db, books):
+    db.put(Layout(b"", "authors").definition, b"{")
+    ran = run("table", "list")
+    assert [line.split("\t")[0] for line in ran.out.splitlines()[1:]] == ["books"]
+    assert (ran.code, "the definition of table 'authors' cannot be read" in ran.err) == (1, True)

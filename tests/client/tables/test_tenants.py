@@ -64,6 +64,13 @@ def test_a_wrong_prefix_does_not_pass_the_check(db):
         shop(db, 0, 2).check_upgrade(views=["shops/0/"])
 
 
+def test_a_wrong_name_does_not_pass_the_check(db):
+    [table] = open_shops(db, 1)
+    mistyped = db.table(table.name + "s", make_dataclass("Account", [("id", int)]), key="id")
+    with pytest.raises(TableError, match=f"no view under the prefix shops/ has .* did you mean {table.name!r}"):
+        mistyped.check_upgrade(views="shops/")
+
+
 RELEASE = """
 import sys
 sys.path.insert(0, sys.argv[2])

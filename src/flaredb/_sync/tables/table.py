@@ -144,7 +144,7 @@ class Table(TableWrites[R]):
         views under that prefix, instead of this one. The numbers are sums, and each problem names its view.
 
         ``timeout``: seconds for each step. Errors: TableError if the declaration contradicts the stored definition,
-        which with ``views`` is a problem like the others, or if there is no table at all under that prefix.
+        which with ``views`` is a problem like the others, or if no view under that prefix has such a table.
         """
         if views is not None:
             prefix = views.encode() if isinstance(views, str) else as_bytes(views, "views")

@@ -19,6 +19,7 @@ from flaredb.client.core.errors import ClientError, CodecError, KeyTooLargeError
 from flaredb.client.core.limits import Timeout, check_key
 from flaredb.client.tables.contract import Redefinition
 from flaredb.client.tables.declaration import Declaration
+from flaredb.client.tables.records import suggestion
 from flaredb.client.tables.results import TableCheck
 from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
 from flaredb.client.tables.stored import Definition, Row, StoredIndex, span
@@ -49,9 +50,13 @@ def check_views(db: Source, declared: Declaration[Any], prefix: bytes, timeout: 
     """``check_upgrade`` in each view under a prefix. The first problems of all views come before any further ones."""
     if not (tables := find_tables(db, prefix, timeout)):  # a wrong prefix must not pass the check
         raise TableError(f"no view under the prefix {shown(prefix)} has a table")
+    name = declared.layout.name
+    if not (views := [layout.prefix for layout in tables if layout.name == name]):
+        hint = suggestion(name, dict.fromkeys(layout.name for layout in tables))
+        raise TableError(f"no view under the prefix {shown(prefix)} has a table {name!r}{hint:.200}")
     rows, entries, old, problems = 0, Counter[str](), Counter[int](), list[tuple[int, str]]()
     with db.snapshot(timeout=timeout) as moment:
-        for view in [layout.prefix for layout in tables if layout.name == declared.layout.name]:
+        for view in views:
             try:
                 found = check_upgrade(moment, declared.in_view(view))
             except TableError as error:

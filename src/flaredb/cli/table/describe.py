@@ -9,11 +9,12 @@ from operator import attrgetter
 import click
 import msgspec
 
-from flaredb.cli.exits import EXIT_DONE, EXIT_NO
+from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE, EXIT_NO
 from flaredb.cli.kv.calls import Call, check_database_only, data_command
 from flaredb.cli.output import Column, Table
 from flaredb.cli.table.opening import IN_VIEWS, opened, table_command, tables_below, view_option
 from flaredb.cli.terminal import echo, visible
+from flaredb.client.core.errors import TableError
 from flaredb.client.tables import aio_check
 from flaredb.client.tables.aio_jobs import LONG_CALL_S, Jobs
 from flaredb.client.tables.stored import Field, described, span, version_of
@@ -23,29 +24,38 @@ from flaredb.status.words import count
 
 
 @table_command("list")
-async def list_(call: Call, view: bytes | None) -> None:
+async def list_(call: Call, view: bytes | None) -> int:
     """List the tables with their keys and indexes, also those in views. With --view, only those under that prefix."""
     skipped: list[bytes] = []
     layouts = sorted(await tables_below(call, view, skipped), key=attrgetter("prefix"))
     stored = await call.database.get_many([layout.definition for layout in layouts], timeout=call.timeout_s)
     columns = [Column("table"), Column("version", is_number=True), Column("key"), Column("indexes", may_wrap=True)]
     columns += [Column("view")] * any(layout.prefix != (view or b"") for layout in layouts)
-    found, rows = [], []
+    found, rows, unreadable = [], [], []
     for layout, data in zip(layouts, stored, strict=True):
-        if data is not None:
-            definition, prefix = layout.parse(data), shown_key(layout.prefix) if layout.prefix else ""
-            key, indexes = [column.name for column in definition.key], [index.name for index in definition.indexes]
-            found.append(
-                {"table": layout.name, "version": definition.version, "key": key, "indexes": indexes, "view": prefix}
-            )
-            cells = [layout.name, str(definition.version), ", ".join(key), ", ".join(indexes), prefix]
-            rows.append([visible(cell) for cell in cells[: len(columns)]])
+        if data is None:
+            continue
+        prefix = shown_key(layout.prefix) if layout.prefix else ""
+        try:
+            definition = layout.parse(data)
+        except TableError as error:
+            unreadable.append(f"view {prefix}: {error}" if prefix else str(error))
+            continue
+        key, indexes = [column.name for column in definition.key], [index.name for index in definition.indexes]
+        found.append(
+            {"table": layout.name, "version": definition.version, "key": key, "indexes": indexes, "view": prefix}
+        )
+        cells = [layout.name, str(definition.version), ", ".join(key), ", ".join(indexes), prefix]
+        rows.append([visible(cell) for cell in cells[: len(columns)]])
     call.session.show(found, Table(columns, rows))
+    for problem in unreadable:
+        echo(f"flaredb: {problem}", err=True)
     if skipped:
         where = shown_key(skipped[0]) + f" and {count(len(skipped) - 1, 'other place')}" * (len(skipped) > 1)
         echo(f"flaredb: the many other keys under {where} were not searched for views; {IN_VIEWS}", err=True)
-    elif not found:
+    elif not found and not unreadable:
         echo("flaredb: there are no tables here", err=True)
+    return EXIT_FAILURE if unreadable else EXIT_DONE
 
 
 @table_command("show")
