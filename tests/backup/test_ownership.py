@@ -9,8 +9,8 @@ import pytest
 
 from flaredb.backup.ownership import OwnedStorage
 from flaredb.backup.storage import DirectoryStorage, StorageError
-from flaredb.local import directory_timeline
-from flaredb.local.directory_timeline import timeline_of
+from flaredb.local import directory_backups
+from flaredb.local.directory_backups import timeline_of
 from flaredb.wire.pd_states import BackupWriter
 from tests.backup.bucket import Bucket
 from tests.backup.logs import LOG, add_base, add_segments, ts
@@ -90,7 +90,7 @@ def test_a_timeline_survives_a_rename_but_no_copy(tmp_path):
 
 @pytest.mark.parametrize(("birth", "is_same"), [("5.000000123", True), ("5.000000000", False), ("", False)])
 def test_only_an_exact_birth_time_outweighs_another_inode(tmp_path, monkeypatch, birth, is_same):
-    monkeypatch.setattr(directory_timeline, "_linux_birth", lambda _path: birth)
+    monkeypatch.setattr(directory_backups, "_linux_birth", lambda _path: birth)
     assert (timeline_of(str(tmp_path), f"0-{birth}") == f"0-{birth}") == is_same
 
 

@@ -12,9 +12,8 @@ from rich.console import Console
 import flaredb
 from flaredb.cli.tables import regions_table
 from flaredb.cli.tour import run as tour
-from flaredb.cli.tour.data import other_value, unicode_names
 from flaredb.cli.tour.report import TourReport
-from flaredb.cli.tour.run import first_difference
+from flaredb.cli.tour.run import first_difference, other_value, unicode_names
 from flaredb.cli.tour.state import Tour, TourFailed
 from flaredb.local.cluster import LocalCluster
 from flaredb.local.probe import Probe, RegionView

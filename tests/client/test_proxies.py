@@ -11,7 +11,7 @@ from flaredb.model.commands import COMPARE_AND_SWAP, Write
 from flaredb.model.outcomes import NotSent, Rejected, ResponseLost
 from flaredb.model.watch import Watch
 from flaredb.server.grpc import frames as f
-from flaredb.server.grpc.unknown_methods import unknown_method_text
+from flaredb.server.grpc.heads import unknown_method_text
 from flaredb.wire.http2 import ErrorCode, Status
 from tests.client.test_links import Call, put, rig
 

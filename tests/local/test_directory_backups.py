@@ -28,8 +28,8 @@ time.time_ns = lambda true=time.time_ns: true() + 86_400 * 10**9
 time.time = lambda: time.time_ns() / 1e9
 """
 WITHOUT_TIMELINE = """
-from flaredb.local import directory_timeline
-directory_timeline.timeline_of = lambda *_: ""
+from flaredb.local import directory_backups
+directory_backups.timeline_of = lambda *_: ""
 """
 
 

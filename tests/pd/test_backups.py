@@ -22,9 +22,9 @@ from flaredb.pd.cluster.messages import (
     SetVersionGaps,
     TakeTimestamps,
 )
+from flaredb.pd.cluster.restores import GAPS_MAX
 from flaredb.pd.cluster.schedule_messages import SetScheduleConfig
 from flaredb.pd.cluster.state import RESTORES_KEY
-from flaredb.pd.cluster.version_gaps import GAPS_MAX
 from flaredb.wire.pd_states import CLAIMS_MAX, HistoryReport, LogReport
 from tests.pd.helpers import Driver, cluster_of
 

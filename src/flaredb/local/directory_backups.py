@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
+import struct
 import time
 from contextlib import suppress
 from pathlib import Path
 
 from flaredb.client.directory import layout
-from flaredb.local.directory_timeline import timeline_of
 from flaredb.model.backup_advice import failure_remedy, fork_found, fork_note
 from flaredb.model.errors import ConfigError
 from flaredb.model.timestamps import LOGICAL_BITS
@@ -43,6 +44,10 @@ LATE_MS = 10_000
 UNFINISHED = "the servers stopped before it was complete; keep the database open until it is"
 
 log = logging.getLogger(__name__)
+
+_AT_FDCWD, _STATX_BTIME = -100, 0x800
+_STATX = struct.Struct("=I76xqI164x")
+"""stx_mask and stx_btime of statx(2), which has the same layout on all architectures."""
 
 
 class DirectoryBackups:
@@ -175,3 +180,32 @@ class DirectoryBackups:
         if self._has_barrier and (schedule.running_log or not schedule.window_ms or is_given_up):
             self._has_barrier = False
             await self._loop.call(DeleteGcBarrier(BARRIER))
+
+
+def timeline_of(path: str, known: str) -> str:
+    """INODE-BIRTH of a folder, which a rename keeps and a copy does not; ``known`` if that names the same folder.
+
+    It tells a database directory from its copies.
+    Inodes alone repeat, on another disk or after a deletion, and some file systems change them at every mount. So an
+    exact birth time decides alone on Linux, where a copy cannot be given one. Errors: OSError.
+    """
+    found = os.stat(path)
+    linux_birth = _linux_birth(path)
+    birth = str(getattr(found, "st_birthtime", "")) or linux_birth
+    known_inode, _, known_birth = known.partition("-")
+    if linux_birth == known_birth and linux_birth.partition(".")[2].strip("0"):
+        return known
+    is_same = known_inode == str(found.st_ino) and (birth == known_birth or "" in (birth, known_birth))
+    return known if is_same else f"{found.st_ino}-{birth}"
+
+
+def _linux_birth(path: str) -> str:
+    """Empty if the file system, the C library or a sandbox does not tell it."""
+    with suppress(ImportError, AttributeError, OSError):
+        import ctypes
+
+        buffer = ctypes.create_string_buffer(_STATX.size)
+        if ctypes.CDLL(None).statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, buffer) == 0:
+            mask, seconds, nanoseconds = _STATX.unpack(buffer.raw)
+            return f"{seconds}.{nanoseconds:09d}" if mask & _STATX_BTIME else ""
+    return ""

@@ -30,6 +30,7 @@ from flaredb.model.pd_errors import (
     PdAbsent,
     PdAlreadyBootstrapped,
     PdClusterMismatch,
+    PdDenied,
     PdError,
     PdNotBootstrapped,
     PdRefused,
@@ -39,6 +40,7 @@ from flaredb.model.pd_errors import (
     PdUnavailable,
 )
 from flaredb.model.region import Region
+from flaredb.model.releases import is_too_old, refusal_of
 from flaredb.model.timestamps import LOGICAL_BITS, NO_OFFSET, Offset
 from flaredb.rpc.channels import Channel, address_of_url
 from flaredb.rpc.errors import RpcError
@@ -47,7 +49,6 @@ from flaredb.rpc.outage import Outage
 from flaredb.rpc.pd_channels import PdChannels
 from flaredb.rpc.pd_errors import error_of_header, error_of_status
 from flaredb.rpc.pd_leader import AdvisedEndpoints, MovingEndpoints, PdLeader
-from flaredb.rpc.pd_release import check_release
 from flaredb.rpc.pd_search import Membership
 from flaredb.security.tls import NO_TLS, Tls
 from flaredb.support.lazy_dataclasses import dataclass
@@ -62,6 +63,7 @@ from flaredb.wire.services import FORWARDED_HOST, PD_METHODS
 if TYPE_CHECKING:
     from flaredb.model.clocks import ClockReport
     from flaredb.rpc.pd_heartbeats import HeartbeatStream
+    from flaredb.wire.pb import pdpb_pb2 as pdpb
 
 __all__ = [
     "PdAbsent",
@@ -89,6 +91,8 @@ SLOWDOWN = 4
 
 IN_TOUCH_S = 1.5
 """How long a member's response counts. A store asks the leader every second, and then the others if that is silent."""
+
+_ECHO = b"which release?"
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,3 +462,31 @@ def _routes(response: pdpb.ScanRegionsResponse) -> list[RegionRoute]:
         return [route_from_pb(found) for found in response.regions]
     pairs = zip_longest(response.region_metas, response.leaders[: len(response.region_metas)])
     return [route_from_pb(pdpb.Region(region=region, leader=leader)) for region, leader in pairs]
+
+
+async def check_release(address: str, members: pdpb.GetMembersResponse, channel: Channel, timeout_s: float) -> None:
+    """Refuse a PD that is too old, before a store, a client or a command asks it for anything but its members.
+
+    ``members`` is what the member at ``address`` has said. Errors: PdDenied if it is too old; PdUnavailable.
+    """
+    if members.release:
+        is_refused = is_too_old(members.release)
+    else:
+        is_tikv = bool(members.leader.git_hash) or not members.leader.binary_version
+        is_refused = not is_tikv and not await _is_of_0_11(address, channel, timeout_s)
+    if is_refused:
+        raise PdDenied(refusal_of(f"PD at {address}", members.release))
+
+
+async def _is_of_0_11(address: str, channel: Channel, timeout_s: float) -> bool:
+    """That release does not name itself, but it is the first whose roll call echoes the request."""
+    from flaredb.wire.roll_call import IDENTIFY_PATH  # clients start without it
+
+    try:
+        return _ECHO in await channel.unary_unary(IDENTIFY_PATH)(_ECHO, timeout=timeout_s, is_extended=True)
+    except RpcError as error:
+        if error.is_denied:  # only servers may call it, so a client with TLS cannot tell 0.10 from 0.11
+            return True
+        if error.code is Status.UNIMPLEMENTED:
+            return False
+        raise error_of_status("Identify", address, error) from error

@@ -12,7 +12,7 @@ from flaredb.model.grants import Access, Grant, Prefixes
 from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Region
 from flaredb.server.rights.commands import check
-from flaredb.server.rights.scans import clip
+from flaredb.server.rights.guard import clip
 from flaredb.txn.commands import KvBatchGet, KvScan, ListEntries
 from flaredb.txn.listing import Listing
 

@@ -12,7 +12,7 @@ import pytest
 
 from flaredb.engine.memory import MemoryEngine
 from flaredb.engine.rocks import open_rocks
-from flaredb.sim.system.bad_blocks import BadBlocks
+from flaredb.sim.system.disk import BadBlocks
 from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.sparse_ranges import SparseRanges

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 import time
+import unicodedata
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -10,7 +12,6 @@ import flaredb
 from flaredb import __version__
 from flaredb.cli.tables import regions_table
 from flaredb.cli.terminal import open_console
-from flaredb.cli.tour.data import other_value, unicode_names
 from flaredb.cli.tour.database import PATIENCE_S, Shop
 from flaredb.cli.tour.moves import move_regions
 from flaredb.cli.tour.report import Part, TourReport
@@ -26,6 +27,9 @@ KEYS_ON_EACH_SIDE = 3_000
 REWRITTEN_KEYS = 1_000
 FAILOVER_DEADLINE_S = 10.0
 CATCH_UP_DEADLINE_S = 30.0
+
+# Left out: these hundred thousand names are generated, from numbers (ideographs) or from sounds (Hangul).
+_COMPUTED_NAMES = ("CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,3 +301,15 @@ def first_difference(got: Sequence[tuple[bytes, bytes]], expected: Sequence[tupl
     if extra:
         return f"{readable_key(min(extra))} was never written ({len(got)} rows instead of {len(expected)})"
     return "the rows are right, but not in order or not once each"
+
+
+def unicode_names() -> dict[bytes, bytes]:
+    """About 34,000 pairs of name and character (UTF-8), sorted by name."""
+    named = ((unicodedata.name(character, ""), character) for character in map(chr, range(sys.maxunicode + 1)))
+    kept = [(name, character) for name, character in named if name and not name.startswith(_COMPUTED_NAMES)]
+    return {name.encode(): character.encode() for name, character in sorted(kept)}
+
+
+def other_value(value: bytes) -> bytes:
+    """A new value for a key, different from the first one: "é U+00E9"."""
+    return value + b" U+%04X" % ord(value.decode())

@@ -11,13 +11,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flaredb.model.bounds import bound_hash
 from flaredb.model.cluster import SplitIds
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.model.labels import HOST_LABEL
 from flaredb.model.region import PeerRole, Region
 from flaredb.model.units import format_duration
-from flaredb.pd.cluster.kept_bounds import KeptBounds
 from flaredb.pd.cluster.moves import Moves
 from flaredb.pd.cluster.settings import DEFAULT_LABELS, ReplicationConfig, ScheduleConfig, parsed, shown
 from flaredb.pd.cluster.state import CLUSTER_KEY, SCHEDULE_KEY, PdState
@@ -29,6 +29,8 @@ _UNSAVED = ScheduleConfig(store_limit=15.0, max_merge_region_size=0, split_merge
 """What a saved record means by the settings that it does not name. New clusters have other defaults, and save them."""
 
 _UNSAVED_REPLICATION = ReplicationConfig(location_labels=(HOST_LABEL,))
+
+_INITIAL = b"\x00initial bound\x00"
 
 
 class LiveSettings:
@@ -201,3 +203,42 @@ def _in_file(schedule: ScheduleConfig, replication: ReplicationConfig) -> dict[s
 
 def _either(add: float | None, remove: float | None, limits: tuple[float, float]) -> tuple[float, float]:
     return (limits[0] if add is None else add, limits[1] if remove is None else remove)
+
+
+class KeptBounds:
+    """The bounds between regions that a person has set. PD does not merge over them by itself.
+
+    Each is known by its hash. A bound is saved before its split begins.
+    """
+
+    def __init__(self, state: PdState) -> None:
+        self._state = state
+        self._hashes = set(state.kept_bounds())
+
+    def __contains__(self, key: bytes) -> bool:
+        return bound_hash(key) in self._hashes
+
+    def keep(self, keys: Iterable[bytes]) -> None:
+        """Add bounds."""
+        self.keep_hashes(map(bound_hash, keys))
+
+    def keep_initial(self, keys: Iterable[bytes]) -> None:
+        """Add the bounds of the cluster's first regions. They are told apart from later ones."""
+        self.keep(_INITIAL + key for key in keys)
+
+    def is_initial(self, key: bytes) -> bool:
+        """True for such a bound."""
+        return _INITIAL + key in self
+
+    def keep_hashes(self, bounds: Iterable[int]) -> None:
+        """Add bounds of which a store has sent the hashes."""
+        for bound in bounds:
+            if bound not in self._hashes:
+                self._hashes.add(bound)
+                self._state.put_kept_bound(bound)
+
+    def give_up(self, key: bytes) -> None:
+        """Remove a bound, which may be unknown."""
+        for bound in sorted(self._hashes & {bound_hash(key), bound_hash(_INITIAL + key)}):
+            self._hashes.remove(bound)
+            self._state.delete_kept_bound(bound)

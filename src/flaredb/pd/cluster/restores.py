@@ -1,14 +1,22 @@
-"""Remembers the restores that have begun and not ended (docs/design/backups.md#restores)."""
+"""Remembers the restores that have not ended, and the versions that restores have removed.
+
+Later backups must not claim to have those versions. See docs/design/backups.md#restores.
+"""
 
 from __future__ import annotations
 
 from flaredb.model.restores import UNFINISHED, HalfRestored, Restore
-from flaredb.pd.cluster.messages import NoteRestore, PdError, PdErrorKind
-from flaredb.pd.cluster.state import HALF_RESTORED_KEY, RESTORES_KEY, PdState
+from flaredb.model.version_gaps import VersionGap
+from flaredb.pd.cluster.messages import NoteRestore, PdError, PdErrorKind, SetVersionGaps
+from flaredb.pd.cluster.state import HALF_RESTORED_KEY, RESTORES_KEY, VERSION_GAPS_KEY, PdState
 
 UNFINISHED_MAX = 64
 ENDED_MAX = 256
 """They are kept for a continuous backup that is behind."""
+
+GAPS_MAX = 256
+KEY_DIGITS_MAX = 128 * 1024
+"""Beyond either limit, one gap of all keys stands for the others."""
 
 
 class Restores:
@@ -56,3 +64,21 @@ class Restores:
     def _end_halves(self, until: int) -> None:
         ended = [each._replace(until=min(each.until, until)) for each in self.halves if not self._is_unfinished(each)]
         self.halves = [*ended[-ENDED_MAX:], *filter(self._is_unfinished, self.halves)]
+
+
+class VersionGaps:
+    """The gaps that garbage collection has not passed."""
+
+    def __init__(self, state: PdState) -> None:
+        """Errors: StateCorrupted."""
+        self._state = state
+        self.all = state.read(VERSION_GAPS_KEY, list[VersionGap]) or []
+
+    def set(self, request: SetVersionGaps, safe_point: int) -> None:
+        """Replace the gaps that lie wholly in the request's range."""
+        others = (gap for gap in self.all if gap.within(request.start_key, request.end_key) != gap)
+        gaps = [gap for gap in dict.fromkeys((*others, *request.gaps)) if gap.until >= safe_point]
+        if len(gaps) > GAPS_MAX or sum(len(gap.start_key + gap.end_key) for gap in gaps) > KEY_DIGITS_MAX:
+            gaps = [VersionGap("", "", 0, max(gap.until for gap in gaps))]
+        self.all = gaps
+        self._state.put(VERSION_GAPS_KEY, gaps)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import time
 from collections import deque
@@ -25,9 +26,9 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.connection import Connection
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryCoroutine
 from flaredb.server.grpc.stream import Stream
+from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
 from flaredb.server.pd.data_kinds_query import DataKindsQuery
-from flaredb.server.pd.foreign_cluster import ForeignCluster
 from flaredb.server.pd.gc_service import GcCalls
 from flaredb.server.pd.kind_urls import as_seen_by, kind_of
 from flaredb.server.pd.lookup_service import LookupCalls
@@ -62,6 +63,14 @@ HURRIED_WAIT_SECONDS = 1.3
 
 LOCAL = frozenset({"GetMembers", "GetClusterInfo", "IsSnapshotRecovering"})
 """Calls that every member answers. They need no cluster id, because clients learn it from them."""
+
+FOREIGN_RECENT_SECONDS = 60.0
+FOREIGN_ADVICE = (
+    "if this PD was started on an empty data directory, stop it and start it on its former one or a backup of that; "
+    "keep the data directories of all stores"
+)
+
+log = logging.getLogger(__name__)
 
 
 class PdService:
@@ -400,3 +409,33 @@ def member_to_pb(record: MemberRecord) -> pdpb_pb2.Member:
         deploy_path=record.deploy_path,
         leader_priority=record.priority,
     )
+
+
+class ForeignCluster:
+    """Remembers the last other cluster whose processes called.
+
+    The usual reason is that this PD was started on an empty data directory instead of its own.
+    """
+
+    def __init__(self) -> None:
+        self._cluster_id = 0
+        self._heard_s = 0.0
+
+    def heard(self, cluster_id: int) -> None:
+        """Record a call from another cluster; id 0 (not given) is ignored. Logs once when the cluster changes."""
+        if not cluster_id:
+            return
+        if cluster_id != self._cluster_id:
+            log_event(
+                log,
+                logging.WARNING,
+                "processes of another cluster are calling this PD",
+                cluster_id=cluster_id,
+                advice=FOREIGN_ADVICE,
+            )
+        self._cluster_id, self._heard_s = cluster_id, time.monotonic()
+
+    @property
+    def recent(self) -> int:
+        """The id of another cluster whose processes called recently, or 0."""
+        return self._cluster_id if time.monotonic() - self._heard_s <= FOREIGN_RECENT_SECONDS else 0

@@ -14,11 +14,10 @@ from flaredb.model.commands import BatchGet, Get, Request, Write
 from flaredb.model.errors import RegionError
 from flaredb.model.ids import PeerId, RegionId
 from flaredb.model.orders import ChangePeers, RegionOrder
-from flaredb.model.region import PeerRole, Region, RegionEpoch
+from flaredb.model.region import PeerRole, Region, RegionEpoch, ranges_overlap
 from flaredb.pd.core import PdCore
 from flaredb.raft import Compacted, Configuration, MessageType
 from flaredb.raft import check_invariants as check_raft
-from flaredb.sim.checks.owners import Owners
 from flaredb.sim.checks.quorum import QuorumRule
 from flaredb.sim.world import Violation, World
 from flaredb.store.intake import takes_timestamp
@@ -361,3 +360,28 @@ class Invariants:
     def after_pd_death(self) -> None:
         """Forget epochs: PD does not sync what stores report, so a power cut may undo it."""
         self._pd_epochs.clear()
+
+
+class Owners:
+    """Every range that a region has ever had, by its version.
+
+    Checks that every key has one owner at each version: splits and merges give a range away at a higher version.
+    """
+
+    def __init__(self) -> None:
+        self._ranges: dict[int, dict[RegionId, tuple[bytes, bytes]]] = {}
+
+    def note(self, region: Region) -> None:
+        """Add a region as a replica has it. Errors: Violation if another region has had its keys at this version."""
+        if not region.peers:
+            return
+        known = self._ranges.setdefault(region.epoch.version, {})
+        bounds = region.start_key, region.end_key
+        if known.get(region.id) == bounds:
+            return
+        if region.id in known:
+            raise Violation(f"region {region.id} has two ranges at version {region.epoch.version}")
+        for other, range_of_other in known.items():
+            if ranges_overlap(*bounds, *range_of_other):
+                raise Violation(f"regions {region.id} and {other} have the same keys at version {region.epoch.version}")
+        known[region.id] = bounds

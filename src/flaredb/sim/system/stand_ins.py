@@ -7,7 +7,9 @@ The standard library stays as it is.
 from __future__ import annotations
 
 import gc
+import http.client
 import importlib
+import io
 import os
 import pkgutil
 import random
@@ -36,7 +38,6 @@ from flaredb.server import descriptors as shares
 from flaredb.server import machine
 from flaredb.server.observe import prometheus
 from flaredb.server.store import cpu_meter, disk_waits
-from flaredb.sim.system import blocking
 from flaredb.sim.system.loop import resolve
 from flaredb.sim.system.tcp import Socket
 from flaredb.sim.system.threads import Pool, Queue, Thread, running_loop
@@ -47,6 +48,61 @@ PACKAGES = ("server", "rpc", "client", "recipes", "status")
 """The code that calls the operating system, and may run in a simulated process."""
 
 _NOT_RUN = ("flaredb.server.pd.console.", "flaredb.client.directory.", "flaredb.client.tables.arrow")
+
+
+class _BlockingSocket(io.RawIOBase):
+    """HTTP for a simulated program without an event loop, such as ``flaredb status``. The world runs while it waits.
+
+    It has what http.client needs of a socket. Pre: the world is not running.
+    """
+
+    def __init__(self, address: tuple[str, int], timeout_s: float, _source: object = None) -> None:
+        self._socket, self._timeout_us = Socket(), int(timeout_s * SECOND)
+        self._socket.connect_ex(address)
+        self._wait(self._socket.is_writable)
+        self._socket.raise_error()
+
+    def _wait(self, is_ready: Callable[[], bool]) -> None:
+        loop = self._socket.loop
+        loop.world.run_until(loop.world.now_us + self._timeout_us, is_ready)
+        loop.now_us = loop.world.now_us
+        if not is_ready():
+            raise TimeoutError("timed out")
+
+    def setsockopt(self, *_: object) -> None:
+        pass
+
+    def sendall(self, data: bytes) -> None:
+        self._socket.send(data)
+
+    def makefile(self, _mode: str) -> io.BufferedReader[Any]:
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        self._wait(self._socket.is_readable)
+        data = self._socket.recv(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
+
+    def close(self) -> None:
+        """A response may still be read afterwards, so the socket ends with its process."""
+
+
+def sleep(seconds: float) -> None:
+    """As time.sleep. Pre: the world is not running."""
+    loop = running_loop()
+    loop.world.run_until(loop.world.now_us + int(seconds * SECOND))
+    loop.now_us = loop.world.now_us
+
+
+def http_connection(address: tuple[str, int], timeout_s: float, _tls: object) -> http.client.HTTPConnection:
+    """As security.dialling.http_connection."""
+    connection = http.client.HTTPConnection(*address, timeout=timeout_s)
+    connection._create_connection = _BlockingSocket  # type: ignore[attr-defined]
+    return connection
 
 
 def _in_the_run(real: Any, stand_in: Any) -> Any:
@@ -125,7 +181,7 @@ _TIME: dict[str, Callable[..., float]] = {
 _OS = {"urandom": _random_bytes, "getcwd": lambda: "/", "dup": int, "fsync": _nothing, "fdatasync": _nothing}
 
 STAND_INS: list[tuple[Any, Any]] = [
-    (time, _like(time, **_TIME, sleep=blocking.sleep)),
+    (time, _like(time, **_TIME, sleep=sleep)),
     *((getattr(time, name), function) for name, function in _TIME.items()),
     (os, _like(os, **_OS)),
     (gc, _like(gc, collect=_nothing)),
@@ -136,7 +192,7 @@ STAND_INS: list[tuple[Any, Any]] = [
     (descriptors.own, lambda sock: sock),
     (close_own, _close),
     (tcp.unacknowledged_bytes, lambda sock: sock.unacknowledged_bytes),
-    (dialling.http_connection, blocking.http_connection),
+    (dialling.http_connection, http_connection),
     (threading.Thread, Thread),
     (SimpleQueue, Queue),
     (ThreadPoolExecutor, partial(Pool, job_us=_job_us)),

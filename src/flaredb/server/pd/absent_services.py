@@ -1,8 +1,9 @@
-"""PD's metadata storage, which newer Go clients read to find other PD services. FlareDB has none, so it is empty."""
+"""The services of TiKV's PD that FlareDB lacks: keyspaces, which clients with API V2 call, and the metadata storage."""
 
 from __future__ import annotations
 
 from flaredb.server.grpc.call import Reply, Route
+from flaredb.wire.services import KEYSPACE_METHODS
 
 SERVICE = "meta_storagepb.MetaStorage"
 NOTHING_FOUND = b""
@@ -12,7 +13,7 @@ _REFUSAL = "PD keeps no metadata for other services: FlareDB has no resource gro
 
 
 def meta_storage_routes() -> dict[str, Route]:
-    """The routes of all methods by path.
+    """The routes of all methods by path. Newer Go clients read this storage to find other services of PD.
 
     Get succeeds with an empty result, because after an error a client would retry for 5 s before its first call.
     """
@@ -22,3 +23,12 @@ def meta_storage_routes() -> dict[str, Route]:
 
 def _get(_request: bytes, reply: Reply) -> None:
     reply.answer(NOTHING_FOUND)
+
+
+def keyspace_routes() -> dict[str, Route]:
+    """The routes of all methods by path. FlareDB has no keyspaces, so every call is refused."""
+    advice = "FlareDB has one key space; create the client without a keyspace and without API V2"
+    return {
+        method.path: Route("unary", None, f"{method.name} is not built: {advice}")
+        for method in KEYSPACE_METHODS.values()
+    }
