@@ -11,7 +11,7 @@ STATE = {
     "": "config costs footprints messages parked rows scan_queue settings",
     "expiry": "rows timekeeping",
     "health": "findings links readiness space speed stuck",
-    "hibernation": "hibernated idleness schedule store_liveness suspects",
+    "hibernation": "hibernated idleness schedule store_liveness",
     "index": "change_index copies",
     "placement": "cuts heartbeat load pulses reports routes samples",
     "ranges": "cutters expected split_check split_keys",

@@ -82,8 +82,6 @@ class Told:
     size_bytes: int = 0
     regions: int = 0
     regions_total: int = 0
-    new_bytes: int = 0
-    """Written to the storage, compressed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -533,7 +531,7 @@ class _Copy:
     def _keep(self, chunk: RowsChunk, earlier: EarlierBackups) -> Chunk:
         """Write a chunk unless it is there already. Runs in a thread."""
         digest, data = earlier.spell(chunk.data)
-        self._told.new_bytes += earlier.keep(digest, data)
+        earlier.keep(digest, data)
         if chunk.cf not in TXN_CFS:
             return Chunk(digest, DATA_CFS[chunk.cf], chunk.rows, chunk.size_bytes)
         rows = decode_chunk(chunk.data)[1]

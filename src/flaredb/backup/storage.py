@@ -16,6 +16,7 @@ from typing import Protocol, runtime_checkable
 from flaredb.engine.ballast import file_system
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError, FlareDBError
+from flaredb.support.durable import sync_directory
 
 RETRY_PAUSES_S = (0.1, 0.5, 1.0, 2.0, 4.0)
 TRANSIENT = frozenset(
@@ -152,7 +153,7 @@ class DirectoryStorage:
                 _give(directory, owner)
         _write(path, data, owner, replaces)
         for new in (path, *missing):
-            _sync_directory(new.parent)
+            sync_directory(new.parent)
 
     def get(self, name: str) -> bytes:
         return self._do(name, "read", Path.read_bytes)
@@ -245,12 +246,3 @@ def _rename_if_absent(source: str, target: Path) -> None:
             os.replace(source, target)
             return
     os.unlink(source)
-
-
-def _sync_directory(path: Path) -> None:
-    """Make the names in a directory durable."""
-    handle = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)

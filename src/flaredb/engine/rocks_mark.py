@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from flaredb.engine.rocks_log import UNREADABLE
+from flaredb.support.durable import sync_directory
 
 MARK_FILE = "SYNCED"
 MARK_EVERY_S = 1.0
@@ -138,15 +139,6 @@ class SyncMark:
 
     def _manifest_path(self, number: int) -> str:
         return os.path.join(self._directory, f"{_MANIFEST}{number:06}")
-
-
-def sync_directory(path: str | os.PathLike[str]) -> None:
-    """Make the entries of a directory durable. Errors: OSError."""
-    directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
 
 
 def manifest_number(directory: str) -> int:

@@ -14,8 +14,9 @@ from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError
 from flaredb.server.data_format import check_format
-from flaredb.server.store.damaged_directory import HEALTH_FILE, MARK, own_files, sync_directory
+from flaredb.server.store.damaged_directory import HEALTH_FILE, MARK, own_files
 from flaredb.store.replicas.bootstrap import is_bootstrapped, read_store_ident
+from flaredb.support.durable import sync_directory
 from flaredb.wire.records import StateCorrupted
 
 MOVING = "store-1/MOVING"

@@ -11,7 +11,6 @@ from flaredb.cli.bench.latency import Latencies
 NAMESPACE = b"flaredb-bench/"
 """Prefix of all keys that the benchmark writes or deletes."""
 
-WORKLOADS = ("put", "get", "mixed", "scan")
 VALUE_POOL_BYTES = 1 << 20
 CLOSED_CONCURRENCY = 64
 OPEN_CONCURRENCY = 1024

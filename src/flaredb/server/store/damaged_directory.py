@@ -18,7 +18,6 @@ import msgspec
 from flaredb.engine.ballast import Ballast, file_system
 from flaredb.engine.base import EngineError
 from flaredb.engine.rocks import open_rocks
-from flaredb.engine.rocks_mark import sync_directory as sync_directory
 from flaredb.engine.rocks_options import RocksOptions
 from flaredb.model.errors import ConfigError
 from flaredb.model.ids import StoreId
@@ -26,6 +25,7 @@ from flaredb.model.region import Region
 from flaredb.server.data_format import write_durably
 from flaredb.server.observe.logs import log_event
 from flaredb.store.replicas.bootstrap import load_regions, read_store_ident
+from flaredb.support.durable import sync_directory
 from flaredb.wire.records import StateCorrupted
 
 HEALTH_FILE = "HEALTH"

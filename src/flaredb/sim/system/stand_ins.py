@@ -44,7 +44,7 @@ from flaredb.sim.system.threads import Pool, Queue, Thread, running_loop
 from flaredb.sim.world import SECOND, Patch, Patched
 from flaredb.wire.peers import snapshot_stream
 
-PACKAGES = ("server", "rpc", "client", "recipes", "status")
+PACKAGES = ("server", "rpc", "client", "recipes", "status", "support")
 """The code that calls the operating system, and may run in a simulated process."""
 
 _NOT_RUN = ("flaredb.server.pd.console.", "flaredb.client.directory.", "flaredb.client.tables.arrow")
