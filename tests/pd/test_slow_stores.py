@@ -14,8 +14,7 @@ from flaredb.pd.schedule.filters import (
     REGION_TARGET,
     refusal,
 )
-from flaredb.server.pd.pages.shapes import operator_object
-from flaredb.status.gather import move_of
+from flaredb.server.pd.pages.facts import move_of
 from flaredb.wire.pd_convert import stats_from_pb, stats_to_pb
 from tests.pd.rig import NOW_MS, Rig
 
@@ -58,8 +57,8 @@ def test_a_transfer_ends_when_its_target_becomes_slow():
 def test_status_learns_of_a_stalled_step_before_it_times_out():
     operator = transfer(Rig())
     late_ms = operator.deadline_ms() - 1_000
-    assert move_of(operator_object(operator.view(NOW_MS + 20_000))).stalled_s == 0
-    assert move_of(operator_object(operator.view(late_ms))).stalled_s == (late_ms - NOW_MS) // 1_000
+    assert move_of(operator.view(NOW_MS + 20_000)).stalled_s == 0
+    assert move_of(operator.view(late_ms)).stalled_s == (late_ms - NOW_MS) // 1_000
 
 
 def test_replicas_on_a_hanging_disk_are_replaced_as_late_as_those_of_a_dead_store():

@@ -45,6 +45,7 @@ class AloneLoop:
         self.core = core
         self.me = MemberRecord(1, "pd", "http://127.0.0.1:2", ("http://127.0.0.1:1",), "0.1.0")
         self.member = SimpleNamespace(me=self.me, members=lambda: [self.me], alive_ids=lambda: {1}, learner_ids=set)
+        self.member.slow_ids = self.member.full_ids = set
         self.newcomers = Newcomers(learn_seconds=0)
         self.on_order: Any = lambda _store, _order: None
         self.on_deposed: Any = lambda: None

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from flaredb.server.pd.pages import facts as facts_page
 from flaredb.server.peers import identify
 from flaredb.server.roll_call import addresses, leader, plan, service
 from flaredb.sim.options import draw_plans
@@ -16,7 +17,7 @@ from flaredb.wire.roll_call import Report
 
 pytestmark = pytest.mark.thorough
 
-REGION_OF, CHECK_HEALTH = gather.region_of, gather.check_health
+GROUPED, CHECK_HEALTH = facts_page.grouped_regions, gather.check_health
 UNSERVED, FALSE_ALARM = "a client is not served", "flaredb status (still )?fails"
 OVERLOOKED = f"{UNSERVED}|flaredb status overlooks"
 FAILURE_OF, CALL, MEMBER_TARGETS = addresses.failure_of, leader.RollCaller.call, plan.member_targets
@@ -65,7 +66,11 @@ BUGS = {
         ("flaredb.server.pd.node.member_targets", lambda *given: MEMBER_TARGETS(*given)[:1]),
     ),
     "probes are small": ("large_packets", UNSERVED, (addresses, "PADDING", b""), (identify, "PADDING", bytes(64))),
-    "readiness is skipped": ("lag", UNSERVED, (gather, "region_of", lambda item, down, _: REGION_OF(item, down))),
+    "readiness is skipped": (
+        "lag",
+        UNSERVED,
+        (facts_page, "grouped_regions", lambda records, lacking, _, named: GROUPED(records, lacking, {}, named)),
+    ),
     "two members are enough": ("removed_member", UNSERVED, (promise, "lacks_third_member", lambda _: False)),
     "a refused connection means a dead store": (
         "freeze",

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
+
+import msgspec
 
 from flaredb.status.facts import ClusterFacts, Move, RegionFacts, StoreFacts
+from flaredb.status.pd_http import Pd, PdRefused
 
 MOVE = Move(1, "balance-region", "mv peer: store [1] to [4]", 1, 4, kind="region")
 
@@ -24,3 +28,22 @@ def cluster(
     **more: object,
 ) -> ClusterFacts:
     return replace(ClusterFacts(stores, regions), **more)  # type: ignore[arg-type]
+
+
+class CannedPd(Pd):
+    """Answers from a table of pages."""
+
+    def __init__(self, facts: ClusterFacts | None = None, pages: dict[str, Any] | None = None) -> None:
+        super().__init__("127.0.0.1:2379")
+        self.pages = dict(pages or {})
+        if facts is not None:
+            self.serve(facts)
+
+    def serve(self, facts: ClusterFacts) -> None:
+        self.pages["/facts"] = msgspec.json.decode(msgspec.json.encode(facts))
+
+    def get(self, path: str) -> Any:
+        name = path.partition("?")[0]
+        if name not in self.pages:
+            raise PdRefused(404, f"this PD does not offer {name}")
+        return self.pages[name]

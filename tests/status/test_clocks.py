@@ -5,7 +5,6 @@ import pytest
 from flaredb.server.pd.pages.clocks import wrong_clocks
 from flaredb.status.clocks import SET_CLOCK
 from flaredb.status.facts import ClusterFacts, RegionFacts, StoreFacts
-from flaredb.status.pd_answers import decode_clocks
 from flaredb.status.verdict import advice, judge
 from tests.pd_member.rig import Group
 
@@ -15,10 +14,7 @@ def facts_of(group):
     group.run_until(lambda: group.now_ms >= until_ms)
     member = group.await_leader().member
     wrong = wrong_clocks(member, member.core.time.clock)
-    found = decode_clocks({"time": 0, "wrong": wrong, "timestamps_ahead_seconds": 0})
-    return ClusterFacts(
-        (StoreFacts(1),), (RegionFacts(1, (1,), leader=1),), replicas_wanted=1, wrong_clocks=found.wrong
-    )
+    return ClusterFacts((StoreFacts(1),), (RegionFacts(1, (1,), leader=1),), replicas_wanted=1, wrong_clocks=wrong)
 
 
 @pytest.mark.thorough
@@ -45,9 +41,8 @@ def test_without_a_majority_both_are_named():
 
 
 def test_timestamps_that_are_ahead_are_named_but_need_no_action():
-    ahead_s = decode_clocks({"time": 0, "wrong": [], "timestamps_ahead_seconds": 7_199.9}).timestamps_ahead_s
     facts = ClusterFacts(
-        (StoreFacts(1),), (RegionFacts(1, (1,), leader=1),), replicas_wanted=1, timestamps_ahead_s=ahead_s
+        (StoreFacts(1),), (RegionFacts(1, (1,), leader=1),), replicas_wanted=1, timestamps_ahead_s=7_199.9
     )
     assert judge(facts).sentence.startswith("Healthy")
     assert judge(facts).notes[0].startswith("Timestamps are 2 h ahead of the clock")

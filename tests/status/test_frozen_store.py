@@ -8,9 +8,7 @@ from flaredb.cli.doctor import examine
 from flaredb.status import store_pages
 from flaredb.status.poller import Poller
 from flaredb.status.why import explain
-from tests.status.test_gather import CannedPd, a_store
-
-REGION = {"id": 2, "peers": [{"id": 9, "store_id": 1, "role_name": "Voter"}]}
+from tests.status.cluster_facts import CannedPd, cluster, region, store
 
 
 @pytest.fixture
@@ -24,19 +22,14 @@ def asked(monkeypatch):
 def pd(asked):
     with socket.create_server(("127.0.0.1", 0)) as frozen:
         address = f"127.0.0.1:{frozen.getsockname()[1]}"
+        silent = store(1, "Disconnected", address=address, status_address=address)
+        listed = {"id": 1, "address": address, "status_address": address, "state_name": "Disconnected"}
         yield CannedPd(
+            cluster((silent,), (region(2, 1),), replicas_wanted=1),
             {
-                "/stores": {"stores": [a_store(1, address, address=address, state_name="Disconnected").raw]},
-                "/regions": {"regions": [REGION]},
-                "/region/id/2": REGION,
+                "/stores": {"stores": [{"store": listed}]},
                 "/why/region/2": {"region_id": 2, "why": "Region 2 has no majority."},
-                "/operators": [],
-                "/health": [],
-                "/cluster/status": {"is_initialized": True},
-                "/operators/records": [],
-                "/config/replicate": {"max-replicas": 1},
-                "/config/schedule": {"max-store-down-time": "30m0s"},
-            }
+            },
         )
 
 

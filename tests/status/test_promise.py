@@ -1,44 +1,77 @@
 """The verdict follows from PD's roll call alone, wherever it is asked, and never overstates what a cluster survives."""
 
+import asyncio
+from dataclasses import replace
 from itertools import combinations, permutations
 from random import Random
 from types import SimpleNamespace
 
 import pytest
 
+from flaredb.model.cluster import StoreHealth
+from flaredb.pd.cluster.region_tree import RegionRecord
+from flaredb.server.pd.pages.facts import store_facts, unready_by_heartbeat
+from flaredb.server.pd.pages.region_facts import grouped_regions
+from flaredb.server.roll_call.attendance import attendance_of
+from flaredb.server.roll_call.leader import Outcome
 from flaredb.status import gather, store_pages
 from flaredb.status.facts import PdMemberFacts, Reach
 from flaredb.status.poller import Poller
 from flaredb.status.store_pages import Page
 from flaredb.status.verdict import advice, judge
-from tests.status.cluster_facts import cluster, region, store
-from tests.status.test_gather import a_store, canned_pd
+from flaredb.wire.roll_call import Failure, Report, ServerId, Target
+from tests.pd import helpers
+from tests.server.scheduling_fake import status
+from tests.status.cluster_facts import CannedPd, cluster, region, store
 
 
-def failure(server, kind="refused", *, is_member=False, is_peer=False):
-    place = {"id": server, "is_member": is_member, "address": f"h{server}:1", "is_peer_address": is_peer}
-    return {**place, "kind": kind, "reason": "why"}
+def target(server, *, is_member=False, is_peer=False, setting=""):
+    return Target(ServerId(7, server, is_member), f"h{server}:1", is_peer, setting)
 
 
-def report(unheard=(), **more):
-    empty = dict.fromkeys(("lacking_regions", "behind_regions", "lagging", "failures", "unreached"), ())
-    empty |= {"is_stopping": False}
-    return {"report": {"heard": {1, 2, 3} - {*unheard}, "unheard": unheard, **empty, **more}}
+def failure(server, kind="refused", reason="why", **place):
+    return Failure(target(server, **place), kind, reason)
+
+
+def report(unheard=(), lacking_regions=(), **more):
+    said = Report(heard=tuple({1, 2, 3} - {*unheard}), unheard=unheard, **more)
+    return {"report": said, "lacking_regions": lacking_regions}
 
 
 def failed(server, kind="refused", *, is_member=False, **signs_of_life):
-    none = {"answers_peers": False, "is_connected": False}
-    return {"failure": failure(server, kind, is_member=is_member), **none, **signs_of_life}
+    return {"failure": failure(server, kind, is_member=is_member), **signs_of_life}
 
 
-def pd_with(stores=None, members=None, **heartbeat_of_2):
-    listed = [a_store(n, f"h{n}:3")._replace(release="0.11.0", regions=1) for n in (1, 2, 3)]
-    pd = canned_pd([each._replace(**heartbeat_of_2) if each.id == 2 else each for each in listed])
-    pd.pages["/roll-call"] = {
-        kind: [{"id": n, **(special or {}).get(n, report())} for n in (1, 2, 3)]
-        for kind, special in (("stores", stores), ("members", members))
-    }
-    return pd
+def pd_with(stores=None, members=None, stats_of_2=None, **meta_of_2):
+    """Three members p1 to p3, and region 9 on the stores 1 to 3. A store whose outcome is None is not called."""
+    outcomes = [
+        Outcome(target(n, is_member=is_member), **outcome)
+        for is_member, special in ((False, stores or {}), (True, members or {}))
+        for n in (1, 2, 3)
+        if (outcome := special.get(n, report()))
+    ]
+    found = attendance_of(outcomes, {n: f"p{n}" for n in (1, 2, 3)})
+    statuses = [status(n) for n in (1, 2, 3)]
+    for n, each in enumerate(statuses, 1):
+        meta = {"address": f"h{n}:20160", "status_address": f"h{n}:3", "version": "", **(meta_of_2 if n == 2 else {})}
+        stats = replace(each.stats, **(stats_of_2 or {})) if n == 2 else each.stats
+        statuses[n - 1] = replace(each, meta=replace(each.meta, **meta), stats=stats)
+    made = helpers.region(9, stores=(1, 2, 3))
+    regions = asyncio.run(grouped_regions([RegionRecord(made, made.peers[0])], found.lacking, found.behind, ()))
+    pd_members = [
+        PdMemberFacts(
+            f"p{n}", address=f"h{n}:4", address_host=f"h{n}", unheard=found.unheard_members.get(n, frozenset())
+        )
+        for n in (1, 2, 3)
+    ]
+    facts = cluster(
+        tuple(store_facts(each, found, helpers.WALL_MS / 1_000 + 7) for each in statuses),
+        tuple(regions),
+        pd_members=tuple(pd_members),
+        unready=(*found.unready, *unready_by_heartbeat(statuses, found)),
+        cluster_id=7,
+    )
+    return CannedPd(facts)
 
 
 @pytest.fixture(autouse=True)
@@ -69,11 +102,11 @@ CASES = {
     "its peer URL": ({}, {1: report(failures=[failure(2, is_member=True, is_peer=True)])}, 1, "advertise-peer-urls of"),
     "its URL for raw clients": (
         {},
-        {1: report(failures=[failure(2, is_member=True) | {"setting": "x"}])},
+        {1: report(failures=[failure(2, is_member=True, setting="x")])},
         1,
         "x of PD",
     ),
-    "a reason with control characters": ({1: report(failures=[failure(2) | {"reason": "\x1b[2J"}])}, {}, 1, r"\x1b[2J"),
+    "a reason with control characters": ({1: report(failures=[failure(2, reason="\x1b[2J")])}, {}, 1, r"\x1b[2J"),
     "a dead store": ({2: failed(2), **MISS_2}, {}, 1, "store 2 does not answer"),
     "a frozen store": ({2: failed(2, "silent"), **MISS_2}, {}, 1, "store 2 does not answer"),
     "all stores are dead": ({n: failed(n) for n in (1, 2, 3)}, {}, 2, "stores 1, 2 and 3 do not answer"),
@@ -93,7 +126,7 @@ def test_every_tool_gives_the_same_verdict_from_everywhere(monkeypatch, case):
     assert afar.hosts.failures == (not level)
     assert "unsafe" not in str(afar.notes)
     assert Poller(pd).poll().verdict.sentence == afar.sentence
-    monkeypatch.setattr(store_pages, "ask_store", lambda *_: Page(answered=True))
+    monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: Page(f"store {at[1]} of cluster 7\n", True))
     near = gather.check_health(pd)[1]
     assert (near.sentence, near.notes) == (afar.sentence, tuple(at for at in afar.notes if "not try" not in at))
 
@@ -105,10 +138,16 @@ def test_the_addresses_that_could_not_be_tried_are_named(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("heartbeat", "level"), [({}, 0), ({"is_behind": True}, 1), ({"unheard_stores": frozenset({3})}, 1)]
+    ("heartbeat", "level"),
+    [
+        ({}, 0),
+        ({"is_stopping": True}, 1),
+        ({"health": StoreHealth(is_behind=True)}, 1),
+        ({"health": StoreHealth(unheard_stores=(3,))}, 1),
+    ],
 )
 def test_the_heartbeat_speaks_for_a_store_that_gives_no_report(heartbeat, level):
-    verdict = gather.check_health(pd_with({2: {}}, **heartbeat))[1]
+    verdict = gather.check_health(pd_with({2: None}, stats_of_2=heartbeat))[1]
     assert verdict.level == level
 
 
@@ -187,7 +226,6 @@ def test_with_any_cuts_the_failures_that_are_promised_leave_a_connected_majority
 )
 def test_a_status_address_without_proof_gets_a_note(monkeypatch, page, said):
     pd = pd_with()
-    pd.pages["/cluster"] = {"id": 7, "max_peer_count": 3}
     pages = {f"h{n}:3": Page(f"store {n} of cluster 7\n", True) for n in (1, 3)}
     monkeypatch.setattr(store_pages, "ask_store", lambda address, *_: pages.get(address, page))
     verdict = gather.check_health(pd)[1]
@@ -198,15 +236,13 @@ def test_a_status_address_without_proof_gets_a_note(monkeypatch, page, said):
 
 def test_the_loopback_status_address_of_another_machine_is_not_tried(monkeypatch):
     pd = pd_with(status_address="127.0.0.1:3", address="192.0.2.1:1")
-    pd.pages["/cluster"] = {"id": 7, "max_peer_count": 3}
     pages = {"h3:3": Page("store 3 of cluster 7\n", True)}
     monkeypatch.setattr(store_pages, "ask_store", lambda at, *_: pages.get(at, Page("store 1 of cluster 7\n", True)))
     assert "status-addr" not in str(gather.check_health(pd)[1].notes)
 
 
-@pytest.mark.parametrize("field", ["failures", pytest.param("unreached", id="as the last release lists it")])
-def test_a_silent_url_for_one_kind_of_client_fails(field):
-    silent = [failure(2, "silent", is_member=True) | {"setting": "advertise-raw-client-urls"}]
-    verdict = gather.check_health(pd_with(members={2: report(**{field: silent})}))[1]
+def test_a_silent_url_for_one_kind_of_client_fails():
+    silent = [failure(2, "silent", is_member=True, setting="advertise-raw-client-urls")]
+    verdict = gather.check_health(pd_with(members={2: report(failures=silent)}))[1]
     assert verdict.level == 1
     assert "the advertise-raw-client-urls of PD's member p2 (h2:1) fails" in verdict.sentence

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from flaredb.status.pd_answers import (
-    decode_region,
-)
 from flaredb.status.why import lost_majority
+from tests.status.cluster_facts import region
 
-REGION = decode_region({"id": 5, "peers": [{"id": 10 + store_id, "store_id": store_id} for store_id in (1, 2, 3)]})
+REGION = region(5, 1, 2, 3)
 
 
 def test_a_region_whose_majority_does_not_answer_cannot_serve() -> None:

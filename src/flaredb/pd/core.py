@@ -30,6 +30,7 @@ from flaredb.pd.cluster.backups import BackupSchedule
 from flaredb.pd.cluster.config import PdConfig
 from flaredb.pd.cluster.gc import GcSafePoints
 from flaredb.pd.cluster.heat import Heat
+from flaredb.pd.cluster.live_settings import LiveSettings
 from flaredb.pd.cluster.messages import Answer, Called, Effect, Fatal, Input, Sync, SyncDone, TakeTimestamps
 from flaredb.pd.cluster.region_tree import RegionTree
 from flaredb.pd.cluster.state import PdState, Rows
@@ -179,6 +180,11 @@ class PdCore:
         wall_ms = self.time.at(now_ms)
         of_gc = gc_holds(self.gc, self._handlers.gc_life_ms, self.bootstrapped_at_ms or 0, wall_ms)
         return [*of_gc, *(log_holds(self.backups.log, self.gc, wall_ms) if self.backups.window_ms else ())]
+
+    @property
+    def settings(self) -> LiveSettings:
+        """Those that may change at run time."""
+        return self._handlers.settings
 
     @property
     def max_replicas(self) -> int:

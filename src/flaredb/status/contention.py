@@ -9,7 +9,6 @@ from flaredb.model.contention import KEY_BYTES_MAX, KeyContention, ranked
 from flaredb.model.holds import LOCKS, Cause, Hold, name_of_txn
 from flaredb.model.notation import readable_key
 from flaredb.status.clients import printable
-from flaredb.status.gather import list_stores
 from flaredb.status.pd_http import Pd
 from flaredb.status.store_pages import Page, ask_stores, items_in, status_addresses
 
@@ -18,7 +17,7 @@ SHOWN_MAX = 20
 
 def ask_all_stores(pd: Pd, path: str) -> Iterable[Page]:
     """Errors: PdUnreachable, PdRefused."""
-    return ask_stores(status_addresses(list_stores(pd), pd.hosts), path, pd.tls).values()
+    return ask_stores(status_addresses(pd.stores_if_any(), pd.hosts), path, pd.tls).values()
 
 
 def contended_keys(pages: Iterable[Page]) -> list[KeyContention]:

@@ -14,8 +14,8 @@ from dataclasses import replace
 
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.survival import failures_survived, failures_survived_at_best
-from flaredb.status.facts import ClusterFacts, PdMemberFacts, RegionFacts, StoreFacts
-from flaredb.status.words import count, listed, some_regions
+from flaredb.status.facts import ClusterFacts, PdMemberFacts, RegionFacts, StoreFacts, region_count
+from flaredb.status.words import count, listed, named_regions
 from flaredb.support.lazy_dataclasses import dataclass
 
 NAMED_MAX = 3
@@ -81,14 +81,14 @@ def sound_members(members: Iterable[PdMemberFacts], stores: Collection[StoreFact
 
 def region_groups(
     facts: ClusterFacts, gone: Collection[int], kind: str
-) -> Mapping[tuple[tuple[str, ...], int], list[int]]:
+) -> Mapping[tuple[tuple[str, ...], int], list[RegionFacts]]:
     """The regions by the domains of their sound voters and the number of all. A joint configuration has two groups."""
     domain_of = {store.id: store_domain(store, kind) for store in facts.stores if store.id not in gone}
-    groups: dict[tuple[tuple[str, ...], int], list[int]] = {}
+    groups: dict[tuple[tuple[str, ...], int], list[RegionFacts]] = {}
     for region in facts.regions:
         for voters in filter(None, (region.voters, region.voters_before)):
             sound = (at for at in voters if at in domain_of and at not in region.down and at not in region.pending)
-            groups.setdefault((tuple(sorted(domain_of[at] for at in sound)), len(voters)), []).append(region.id)
+            groups.setdefault((tuple(sorted(domain_of[at] for at in sound)), len(voters)), []).append(region)
     return groups
 
 
@@ -107,10 +107,10 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
         included = ", PD included" if members else ""
         return Survival(failures, (), f"Survives the failure of any {count(failures, kind)}{included}.")
 
-    regions: dict[str, set[int]] = {}
-    for group, region_ids in groups.items():
+    regions: dict[str, set[RegionFacts]] = {}
+    for group, its_regions in groups.items():
         for domain in _needed(*group, domains):
-            regions.setdefault(domain, set()).update(region_ids)
+            regions.setdefault(domain, set()).update(its_regions)
     of_pd = _needed(sound_pd, len(members), domains) if members else set()
     needed = tuple(sorted(of_pd | set(regions)))
     if kind == HOST_LABEL and len(domains) == 1:
@@ -118,11 +118,17 @@ def survival(facts: ClusterFacts, gone: Collection[int], kind: str) -> Survival:
         return Survival(0, needed, alone if facts.replicas_wanted > 1 else "")
     parts = []
     if regions:
-        ids = set().union(*regions.values())
-        who = "every region" if len(ids) == len(facts.regions) else some_regions(ids)
+        needing = set().union(*regions.values())
+        who = "every region" if len(needing) == len(facts.regions) else named_regions(needing)
         is_unsure = any("" in group[0] for group in groups if _needed(*group, domains))
-        verb = "may need" if is_unsure else "needs" if len(ids) in (1, len(facts.regions)) else "need"
-        conjunction = "and" if all(each == ids for each in regions.values()) else "or"
+        verb = (
+            "may need"
+            if is_unsure
+            else "needs"
+            if region_count(needing) in (1, region_count(facts.regions))
+            else "need"
+        )
+        conjunction = "and" if all(each == needing for each in regions.values()) else "or"
         parts.append(f"{who} {verb} {named_domains(kind, regions, conjunction)}")
     if of_pd:
         parts.append(f"PD {'may need' if '' in sound_pd else 'needs'} {named_domains(kind, of_pd, 'and')}")

@@ -16,7 +16,7 @@ from flaredb.status.failure_domains import lacks_third_member, named_domains, ne
 from flaredb.status.machines import named_stores
 from flaredb.status.pd_members import missing
 from flaredb.status.stalls import Stall, stuck_stores
-from flaredb.status.words import listed, some_regions
+from flaredb.status.words import listed, named_regions
 
 CUTS_NAMED_MAX = 3
 CATCH_UP = "wait for the replicas there to catch up; if that lasts, check the peer addresses"
@@ -27,9 +27,9 @@ def breach(facts: ClusterFacts, gone: Collection[int]) -> str:
     if found := [each.what for each in weaknesses(facts, gone)]:
         return ", and ".join(found)
     facts = weakened(facts, gone)
-    if weak := [region.id for region in facts.regions if spare(region, gone) < (facts.replicas_wanted - 1) // 2]:
+    if weak := [region for region in facts.regions if spare(region, gone) < (facts.replicas_wanted - 1) // 2]:
         # Enough replicas are sound, but a surplus or outgoing voter that is not raises the majority.
-        what = f"a change of the replicas of {some_regions(weak)} is not complete"
+        what = f"a change of the replicas of {named_regions(weak)} is not complete"
     elif lacks_third_member(facts):
         what = "PD has only 2 members, and would not survive the loss of either"
     elif needed := set().union(*needed_machines(facts, gone)):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from flaredb.status.facts import ClusterFacts, Reach, RegionFacts, StoreFacts
 from flaredb.status.machines import by_disk, findings, named_stores
-from flaredb.status.words import ago, named, some_regions
+from flaredb.status.words import ago, named, named_regions, some_regions
 
 CHECK_SILENT = "check whether the process is frozen, its disk hangs, or its machine is cut off"
 
@@ -115,9 +115,9 @@ def _full_disks(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stall]:
     who = named_stores(facts, full)
     what = f"the disk of {who} is full" if _disks(facts, full) == 1 else f"the disks of {who} are full"
     away = {*gone, *full}
-    refusing = [region.id for region in facts.regions if not _has_majority_without(region, away)]
+    refusing = [region for region in facts.regions if not _has_majority_without(region, away)]
     if refusing:
-        what += f", so new data is refused in {some_regions(refusing)}"
+        what += f", so new data is refused in {named_regions(refusing)}"
     yield Stall(what, "make room there, delete data, or add stores (docs/recovery.md, A disk is full)")
 
 
@@ -162,7 +162,7 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
         waiting = stuck_stores(facts, gone)
         where = named_stores(facts, {store_id for region in unexplained for store_id in waiting[region.id]})
         yield Stall(
-            f"{some_regions([region.id for region in unexplained])} cannot commit on {where}",
+            f"{named_regions(unexplained)} cannot commit on {where}",
             f"check the disks and the peer connections of {named('store', unexplained[0].voters)}",
         )
     regions, blocked_ids = {region.id: region for region in facts.regions}, {region.id for region in blocked}
@@ -170,7 +170,7 @@ def _stuck_replicas(facts: ClusterFacts, gone: Collection[int]) -> Iterator[Stal
     stranded: dict[StoreFacts, set[int]] = {}
     for store in facts.stores:
         for each in store.stuck_regions - blocked_ids if store.id not in gone else ():
-            is_member = each in regions and _is_member(store.id, regions[each])
+            is_member = each in regions and store.id in regions[each].store_ids
             (cut_off if is_member else stranded).setdefault(store, set()).add(each)
     for who, stores in findings(facts, cut_off):
         yield Stall(
@@ -209,7 +209,3 @@ def stuck_stores(facts: ClusterFacts, gone: Collection[int]) -> dict[int, set[in
 def _has_majority_without(region: RegionFacts, stores: Collection[int]) -> bool:
     halves = filter(None, (region.voters, region.voters_before))
     return all(2 * sum(store not in stores for store in voters) > len(voters) for voters in halves)
-
-
-def _is_member(store_id: int, region: RegionFacts) -> bool:
-    return store_id in (*region.voters, *region.voters_before, *region.learners)

@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from flaredb.status.facts import RegionFacts
 
 NAMED_MAX = 3
 
@@ -53,4 +57,13 @@ def ago(seconds: float) -> str:
 
 def some_regions(ids: Collection[int]) -> str:
     """As in "region 4" or "7 regions (such as 4)"."""
-    return f"region {min(ids)}" if len(ids) == 1 else f"{len(ids):,} regions (such as {min(ids)})"
+    return _regions(len(ids), min(ids))
+
+
+def named_regions(groups: Collection[RegionFacts]) -> str:
+    """The same for groups of regions."""
+    return _regions(sum(group.count for group in groups), min(group.id for group in groups))
+
+
+def _regions(number: int, lowest_id: int) -> str:
+    return f"region {lowest_id}" if number == 1 else f"{number:,} regions (such as {lowest_id})"

@@ -16,7 +16,7 @@ from flaredb.status.failure_domains import (
     voting_members,
 )
 from flaredb.status.pd_members import pd_survives
-from flaredb.status.words import count, listed, named, some_regions
+from flaredb.status.words import count, listed, named, named_regions
 
 KINDS = (HOST_LABEL, ZONE_LABEL)
 ZONES_MIN = 3
@@ -61,18 +61,19 @@ def _leader_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
         return
     setting = f"leader-zones ({', '.join(facts.leader_zones)})"
     near = {store.id for store in facts.stores if store.zone in facts.leader_zones}
-    away = [region.id for region in facts.regions if region.leader and region.leader not in near]
+    away = [region for region in facts.regions if region.leader and region.leader not in near]
     if not near:
         yield f"No store is in the {setting}: flaredb ctl config set leader-zones ZONE names another."
     elif away and near.issubset(gone):
         yield f"No store in the {setting} is available; leaders return when one is."
     elif away and (slow := [at.id for at in facts.stores if at.has_overloaded_links and at.id in near - {*gone}]):
         yield (
-            f"Stores outside the {setting} lead {some_regions(away)}, because writes have overloaded the links from "
+            f"Stores outside the {setting} lead {named_regions(away)}, because writes have overloaded the links from "
             f"{named('store', slow)}. Leaders return within a minute once those writes are over and replicated."
         )
     elif away:
-        yield f"Stores outside the {setting} lead {some_regions(away)}: flaredb ctl why region {min(away)}."
+        first = min(region.id for region in away)
+        yield f"Stores outside the {setting} lead {named_regions(away)}: flaredb ctl why region {first}."
 
 
 def drain_warnings(facts: ClusterFacts, gone: Collection[int]) -> dict[int, str]:

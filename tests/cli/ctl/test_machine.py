@@ -9,12 +9,22 @@ import pytest
 
 from flaredb.cli.ctl import machine, waiting
 from flaredb.pd.cluster.schedule_messages import CancelDrain, SetStoreLabels
-from flaredb.status.facts import PdMemberFacts
+from flaredb.status.pd_answers import decode_member, decode_store
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import Page
 from tests.cli.ctl.test_with_core import serving
 from tests.pd.test_machines import machines
-from tests.status.test_gather import a_store
+
+
+def a_member(address_host="", **labels):
+    listed = [{"key": key, "value": value} for key, value in labels.items()]
+    urls = [f"http://{address_host}:2379"] if address_host else []
+    return decode_member({"member_id": 1, "name": "pd-1", "client_urls": urls, "labels": listed})
+
+
+def a_store(store_id, status_address=""):
+    meta = {"id": store_id, "address": f"h{store_id}:20160", "state_name": "Up", "status_address": status_address}
+    return decode_store({"store": {**meta, "last_heartbeat": 1_700_000_000 * 10**9}})
 
 
 def at_each_pause(monkeypatch, cluster, action):
@@ -93,9 +103,8 @@ async def test_a_store_that_appears_there_with_other_labels_keeps_the_machine_ru
         ({"address_host": "10.0.0.2"}, False),
     ],
 )
-def test_a_member_of_pd_must_leave_first(monkeypatch, place, is_there):
-    monkeypatch.setattr(machine, "member_of", lambda name: PdMemberFacts(name, True, **place))
-    pd = SimpleNamespace(stores=list, health=lambda: ["pd-1"])
+def test_a_member_of_pd_must_leave_first(place, is_there):
+    pd = SimpleNamespace(stores=list, health=lambda: [a_member(**place)])
     advice = machine._next_step(*machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
     assert ("member delete name pd-1" in advice, "may be switched off" in advice) == (is_there, not is_there)
 
@@ -111,10 +120,9 @@ def test_a_member_of_pd_must_leave_first(monkeypatch, place, is_there):
         ({"address_host": "db2.example", "zone": "b"}, False),
     ],
 )
-def test_a_member_of_pd_is_named_unless_it_is_known_to_be_elsewhere(monkeypatch, place, is_in_doubt):
-    monkeypatch.setattr(machine, "member_of", lambda name: PdMemberFacts(name, True, **place))
+def test_a_member_of_pd_is_named_unless_it_is_known_to_be_elsewhere(place, is_in_doubt):
     other = SimpleNamespace(labels={"host": "h2"}, address="10.0.0.2:20160")
-    pd = SimpleNamespace(stores=lambda: [other], health=lambda: ["pd-1"])
+    pd = SimpleNamespace(stores=lambda: [other], health=lambda: [a_member(**place)])
     advice = machine._next_step(*machine._members_on(pd, {"host": "h1", "zone": "a", "addresses": ["10.0.0.1"]}))
     assert (f"check pd-1 at {place['address_host'].lower()}" in advice) == is_in_doubt
 

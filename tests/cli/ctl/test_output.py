@@ -16,7 +16,6 @@ from flaredb.cli.output import LEGIBLE, Column, Table, fitted_widths
 from flaredb.model.cluster import StoreState
 from flaredb.pd.cluster.messages import PdError, PdErrorKind
 from flaredb.pd.cluster.schedule_messages import GetOperator, ListOperators, ListSchedulers, OperatorStatus, Why
-from flaredb.status.operator_line import parse_operator
 from tests.cli.ctl.ctl_rig import CtlRig
 from tests.pd.helpers import WALL_MS
 from tests.server.scheduling_fake import operator, scheduler
@@ -162,17 +161,9 @@ async def test_a_page_that_this_pd_lacks_is_named(ctl: CtlRig, monkeypatch: pyte
     )
 
 
-def test_an_operator_s_line_of_stock_pd_is_read() -> None:
-    line = (
-        '"admin-move-peer {mv peer: store [1] to [4]} (kind:region,admin, region:10(5, 3), createAt:2024-01-02 '
-        "15:04:05.123456789 +0800 CST m=+83.1, startAt:0001-01-01 00:00:00 +0000 UTC, currentStep:0, size:30, "
-        'steps:[0:{add learner peer 14 on store 4}, 1:{remove peer 11 on store 1}],timeout:[11m0s])"'
-    )
-    view = parse_operator(line)
-    assert view is not None
-    assert (view.region_id, view.name, view.kind, view.progress) == ("10", "admin-move-peer", "region,admin", "0/2")
-    assert view.steps == ("add learner peer 14 on store 4", "remove peer 11 on store 1")
-    assert parse_operator("what is this") is None
+async def test_the_operators_of_stock_pd_are_shown_as_its_lines(ctl: CtlRig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flaredb.server.pd.pages.shapes.operator_object", lambda view: {"desc": view.desc})
+    assert (await ctl.done("operator", "show")).out.startswith("balance-region {mv peer")
 
 
 def test_durations() -> None:

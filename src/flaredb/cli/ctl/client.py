@@ -11,7 +11,6 @@ from flaredb.cli.grammar import CommonGroup, Session, pass_session
 from flaredb.cli.output import Column, Table
 from flaredb.model.units import format_size, parse_size_bytes
 from flaredb.status.clients import ClientLoad, busiest_clients, printable
-from flaredb.status.gather import list_stores
 from flaredb.status.store_pages import ask_stores, status_addresses
 
 _HEADINGS = ("requests/s", "read B/s", "written B/s", "connections", "waiting", "limit requests/s", "limit B/s")
@@ -31,7 +30,7 @@ def show_clients(session: Session) -> None:
     """Show the busiest clients and all limits. Rates are sums over all stores; limits apply to each store."""
     pd = session.pd
     limits = {each.pop("client"): each for each in pd.get("/client-limits")}
-    pages = ask_stores(status_addresses(list_stores(pd), pd.hosts), "/clients", pd.tls)
+    pages = ask_stores(status_addresses(pd.stores_if_any(), pd.hosts), "/clients", pd.tls)
     loads = {load.client: load for load in busiest_clients(pages.values())}
     loads |= {name: ClientLoad(name, limited=True) for name in limits if name not in loads}
     table = Table([Column("client"), *(Column(heading, is_number=True) for heading in _HEADINGS)])

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import click
 
-from flaredb.cli.ctl.operator_view import operator_facts, operator_table
+from flaredb.cli.ctl.operator_view import history_table, operator_facts, operator_table
 from flaredb.cli.ctl.waiting import DEFAULT_TIMEOUT_S, order_and_wait
 from flaredb.cli.flags import waiting_options
 from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session
 from flaredb.cli.notation import KEYS
-from flaredb.cli.output import Column, Table
+from flaredb.cli.output import Facts, Table
 from flaredb.cli.terminal import echo
-from flaredb.status.operator_line import ended_operator
 
 KINDS = ("admin", "leader", "region", "waiting")
 POLICIES = ("scan", "approximate", "usekey")
@@ -31,8 +32,7 @@ def operator() -> None:
 @pass_session
 def show_operators(session: Session, kinds: tuple[str, ...]) -> None:
     """List the running operators. KIND is admin, leader, region or waiting."""
-    answer = session.pd.operators(*kinds)
-    session.show(answer, operator_table(answer))
+    _show(session, "/operators", [f"kind={kind}" for kind in kinds], operator_table)
 
 
 @operator.command("check")
@@ -40,8 +40,7 @@ def show_operators(session: Session, kinds: tuple[str, ...]) -> None:
 @pass_session
 def check_operator(session: Session, region_id: int) -> None:
     """Show the progress or result of a region's newest operator."""
-    answer = session.pd.get(f"/operators/{region_id}")
-    session.show(answer, operator_facts(answer))
+    _show(session, f"/operators/{region_id}", [], operator_facts)
 
 
 @operator.command("history")
@@ -49,18 +48,18 @@ def check_operator(session: Session, region_id: int) -> None:
 @pass_session
 def history(session: Session, since_s: int) -> None:
     """Operators that ended, since a time in unix seconds."""
-    answer = session.pd.ended_operators(since_s)
-    table = Table(
-        [
-            Column("region", True),
-            Column("operator"),
-            Column("does", may_wrap=True),
-            Column("ended", may_wrap=True, legible=22),
-        ]
-    )
-    table.rows = [ended_operator(text) for text in answer]
-    table.note = "" if answer else "no operator has finished"
-    session.show(answer, table)
+    _show(session, "/operators/records", [f"from={since_s}"], history_table)
+
+
+def _show(session: Session, path: str, options: list[str], view: Callable[[Any], Table | Facts]) -> None:
+    """The JSON has PD's lines of text, as that of pd-ctl does. The other forms are made of PD's objects."""
+    if session.form not in ("json", "jsonl"):
+        objects = session.pd.get(f"{path}?{'&'.join([*options, 'object=true'])}")
+        with suppress(KeyError, TypeError):  # TiKV's PD has other objects
+            session.show(objects, view(objects))
+            return
+    lines = session.pd.get(f"{path}?{'&'.join(options)}") or []
+    session.show(lines, lines if isinstance(lines, str) else "\n".join(lines))
 
 
 @operator.command("remove")

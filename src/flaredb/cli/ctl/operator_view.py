@@ -1,62 +1,67 @@
-"""Shows operators as tables and as names and values."""
+"""Shows PD's operator objects as tables and as names and values."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from typing import Any
 
 from flaredb.cli.output import Column, Facts, Table
-from flaredb.status.operator_line import moment_of, parse_operator, status_of
+
+Operator = dict[str, Any]
+_NAMES = (Column("region", True), Column("operator"), Column("does", may_wrap=True))
 
 
-def operator_table(lines: list[str]) -> Table:
-    """A table of the running operators; a line of unknown form is shown as it is."""
-    table = Table(
-        [
-            Column("region", True),
-            Column("operator"),
-            Column("does", may_wrap=True),
-            Column("step", True),
-            Column("now", may_wrap=True),
-            Column("age", True),
-        ],
-        note="" if lines else "no operator is running",
-    )
-    for text in lines:
-        view = parse_operator(text)
-        if view is None:
-            table.rows.append(["", text, "", "", "", ""])
-        else:
-            row = [view.region_id, view.name, view.brief, view.progress, view.now, _age(view.created)]
-            table.rows.append(row)
+def operator_table(operators: list[Operator]) -> Table:
+    """A table of running operators."""
+    columns = [*_NAMES, Column("step", True), Column("now", may_wrap=True), Column("age", True)]
+    table = Table(columns, note="" if operators else "no operator is running")
+    for each in operators:
+        step, steps = each["current_step"], each["steps"]
+        age = duration_text(_seconds(each["create_time"], datetime.now(UTC).isoformat()))
+        table.rows.append([*_names(each), _progress(each), steps[step] if step < len(steps) else "", age])
     return table
 
 
-def operator_facts(text: str) -> Facts | str:
+def history_table(operators: list[Operator]) -> Table:
+    """A table of operators that have ended."""
+    columns = [*_NAMES, Column("ended", may_wrap=True, legible=22)]
+    table = Table(columns, note="" if operators else "no operator has finished")
+    for each in operators:
+        outcome = ": ".join(filter(None, (each["status"], each["reason"]))).lower()
+        took_s = _seconds(each["start_time"], each["finish_time"] or each["start_time"])
+        table.rows.append([*_names(each), f"{outcome} after {took_s:g}s"])
+    return table
+
+
+def operator_facts(operator: Operator) -> Facts:
     """The state of an operator as names and values."""
-    status, line, reason = status_of(text)
-    view = parse_operator(line)
-    if view is None:
-        return text
     pairs = [
-        ("region", view.region_id),
-        ("operator", view.name),
-        ("status", status.lower()),
-        *([("reason", reason)] if reason else []),
-        ("kind", view.kind),
-        ("does", view.brief),
-        ("created", view.created if view.steps else ""),  # one that waits has no plan yet
-        ("steps done", view.progress),
+        ("region", str(operator["region_id"])),
+        ("operator", operator["desc"]),
+        ("status", operator["status"].lower()),
+        *([("reason", operator["reason"])] if operator["reason"] else []),
+        ("kind", operator["kind"]),
+        ("does", operator["brief"]),
+        ("created", operator["create_time"] if operator["steps"] else ""),  # one that waits has no plan yet
+        ("steps done", _progress(operator)),
     ]
-    running = status == "RUNNING"
-    for number, step in enumerate(view.steps):
-        mark = "done" if number < view.step else "now" if number == view.step and running else "to do"
+    done, is_running = operator["current_step"], operator["status"] == "RUNNING"
+    for number, step in enumerate(operator["steps"]):
+        mark = "done" if number < done else "now" if number == done and is_running else "to do"
         pairs.append((f"step {number + 1}", f"{step} ({mark})"))
     return Facts(pairs)
 
 
-def _age(created: str) -> str:
-    at = moment_of(created)
-    return duration_text(max(0.0, (datetime.now(UTC) - at).total_seconds())) if at else ""
+def _names(operator: Operator) -> list[str]:
+    return [str(operator["region_id"]), operator["desc"], operator["brief"]]
+
+
+def _progress(operator: Operator) -> str:
+    return f"{min(operator['current_step'], len(operator['steps']))}/{len(operator['steps'])}"
+
+
+def _seconds(start: str, end: str) -> float:
+    return max(0.0, (datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds())
 
 
 def duration_text(seconds: float) -> str:

@@ -28,7 +28,7 @@ from flaredb.security.tls import Tls
 from flaredb.status.backups import backup_note, log_note
 from flaredb.status.damage import damage_advice, damage_found
 from flaredb.status.facts import ClusterFacts, Reach
-from flaredb.status.gather import check_health, list_stores
+from flaredb.status.gather import check_health
 from flaredb.status.pd_answers import (
     Store,
 )
@@ -58,7 +58,7 @@ def examine(config: Path | None, data_dir: Path | None, urls: str, is_directory:
     stores: list[Store] = []
     verdict, failure = None, None
     try:
-        stores = list_stores(pd)
+        stores = pd.stores_if_any()
         facts, verdict = check_health(pd)
         yield _cluster(facts, verdict)
         if verdict.pd_sentence:
@@ -212,7 +212,7 @@ def _clock(pd: Pd) -> Iterator[Finding]:
     from flaredb.rpc.errors import RpcError
 
     try:
-        yield machine.judge_clock(clock_samples(pd.addresses, pd.tls), pd.clocks().time_s - time.time())
+        yield machine.judge_clock(clock_samples(pd.addresses, pd.tls), pd.cluster_time_s() - time.time())
     except FlareDBError, TimeoutError, RpcError:
         yield machine.judge_clock(())
 

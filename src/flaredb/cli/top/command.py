@@ -45,7 +45,7 @@ def top(session: Session, once: bool, sort: str, interval: float) -> int:
     """
     from flaredb.status.poller import Poller
 
-    poller = Poller(session.pd)
+    poller = Poller(session.pd, lists_regions=True)
     if once or session.form not in ("", "table") or not sys.stdout.isatty():
         return _once(poller, interval, sort, session.form)
     return _live(poller, sort, interval)

@@ -30,7 +30,7 @@ CALLS_PER_ROUND_MAX = 20_000
 """Calls of functions between two chances to hand out timestamps, with a slice of every page at once: two per region."""
 
 PAGES = ("/console/data/overview", "/console/data/keys", "/console/data/slow", "/pd/api/v1/contention")
-PAGES += ("/console/data/why?store=1", "/pd/api/v1/roll-call?recent")
+PAGES += ("/console/data/why?store=1", "/pd/api/v1/roll-call?recent", "/pd/api/v1/facts?recent")
 
 
 def routes_of(server_id, report):

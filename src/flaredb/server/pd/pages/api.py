@@ -55,8 +55,8 @@ class PdApi:
 
         self._version = version
         self._now_ms = now_ms
-        self._started_at_s = started_at_s
-        self._foreign_cluster = foreign_cluster
+        self.started_at_s = started_at_s
+        self.foreign_cluster = foreign_cluster
         self._tls = tls
         self._backups = backups
         self.connections_refused = 0
@@ -116,7 +116,7 @@ class PdApi:
             "version": self._version,
             "release": __version__,
             "git_hash": "",
-            "start_timestamp": self._started_at_s,
+            "start_timestamp": self.started_at_s,
             "kernel_type": "Classic",
         }
 
@@ -131,7 +131,7 @@ class PdApi:
             "raft_bootstrap_time": rfc3339(at_ms / 1_000 if at_ms else 0),
             "is_initialized": at_ms is not None,
             "replication_status": "majority",
-            **({"waits_for": self.core.waits_for, "foreign_cluster": self._foreign_cluster()} if at_ms is None else {}),
+            **({"waits_for": self.core.waits_for, "foreign_cluster": self.foreign_cluster()} if at_ms is None else {}),
         }
 
     def backups(self) -> dict[str, Any]:
@@ -165,7 +165,10 @@ class PdApi:
         time_ms, offset = kept.at(self._now_ms()), self.loop.core.gc.offset
         return {
             "time": time_ms / 1_000,
-            "wrong": wrong_clocks(self.loop.member, kept.clock),
+            "wrong": [
+                {"process": each.process, "ahead_seconds": each.ahead_s, "compared_with": each.compared_with}
+                for each in wrong_clocks(self.loop.member, kept.clock)
+            ],
             "timestamps_ahead_seconds": offset.at(time_ms) / 1_000 if offset.is_large else 0,
         }
 

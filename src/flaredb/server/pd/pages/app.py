@@ -25,6 +25,7 @@ from flaredb.server.pd.pages.bodies import BadRequest
 from flaredb.server.pd.pages.client_limits import ClientLimitPages
 from flaredb.server.pd.pages.contention import ContentionPages
 from flaredb.server.pd.pages.discovery import discovery_route
+from flaredb.server.pd.pages.facts import FactsPages
 from flaredb.server.pd.pages.gc import GcPages
 from flaredb.server.pd.pages.health_metric import HealthMetric
 from flaredb.server.pd.pages.holds import HoldPages
@@ -84,6 +85,7 @@ def make_app(
         TrafficPages(api),
         ContentionPages(api, security, looker),
         roll_calls,
+        FactsPages(ask, api, roll_calls),
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
         RightsPages(api.loop, policies, security),

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from flaredb.model.clocks import ClusterClock
 from flaredb.pd_member.member import PdMember
+from flaredb.status.facts import WrongClock
 
 
-def wrong_clocks(member: PdMember, clock: ClusterClock | None) -> list[dict[str, Any]]:
-    """An object for each. Without a majority, ``compared_with`` names the leader, whose clock may be the wrong one."""
+def wrong_clocks(member: PdMember, clock: ClusterClock | None) -> tuple[WrongClock, ...]:
+    """Without a majority, ``compared_with`` names the leader, whose clock may be the wrong one."""
     if clock is None or not clock.is_known:
-        return []
+        return ()
     names = {record.id: record.name for record in member.members()}
     leader = f"PD member {member.me.name}"
     errors_ms = {
@@ -20,7 +19,5 @@ def wrong_clocks(member: PdMember, clock: ClusterClock | None) -> list[dict[str,
     }
     if clock.own_error_ms:
         errors_ms[leader] = clock.own_error_ms
-    return [
-        {"process": process, "ahead_seconds": error_ms / 1_000, "compared_with": "" if clock.is_agreed else leader}
-        for process, error_ms in errors_ms.items()
-    ]
+    compared_with = "" if clock.is_agreed else leader
+    return tuple(WrongClock(process, error_ms / 1_000, compared_with) for process, error_ms in errors_ms.items())

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from aiohttp import web
 
 from flaredb.model.errors import FlareDBError
-from flaredb.model.holds import txn_named
+from flaredb.model.holds import Hold, txn_named
 from flaredb.pd.cluster.gc import GC_WORKER
 from flaredb.pd.cluster.messages import EndGcBarrier
 from flaredb.rpc.channels import address_of_url
@@ -20,6 +20,16 @@ from flaredb.status.contention import ask_all_stores, lock_holds
 from flaredb.status.pd_http import Pd
 
 FIRST_SEGMENT_POLLS, POLL_S = 100, 0.05
+
+
+async def current_holds(api: PdApi) -> list[Hold]:
+    """A log is not late because a directory was closed, so its follower gets a moment to begin."""
+    for _ in range(FIRST_SEGMENT_POLLS):
+        backups = api.core.backups
+        if not (backups.timeline and backups.window_ms) or backups.running_log or backups.log.error:
+            break
+        await asyncio.sleep(POLL_S)
+    return api.holds()
 
 
 class HoldPages:
@@ -36,16 +46,8 @@ class HoldPages:
         yield web.delete(f"{API}/holds/{{name:.+}}", self.end)
 
     async def show(self, request: web.Request) -> web.Response:
-        """All holds; with ?locks also those on other transactions, for which the stores are asked.
-
-        A log is not late because a directory was closed, so its follower gets a moment to begin.
-        """
-        for _ in range(FIRST_SEGMENT_POLLS):
-            backups = self._api.core.backups
-            if not (backups.timeline and backups.window_ms) or backups.running_log or backups.log.error:
-                break
-            await asyncio.sleep(POLL_S)
-        holds = [*self._api.holds()]
+        """All holds; with ?locks also those on other transactions, for which the stores are asked."""
+        holds = await current_holds(self._api)
         if "locks" in request.query:
             pd = Pd(address_of_url(self._api.client_url), tls=self._tls)
             holds += lock_holds(await asyncio.to_thread(ask_all_stores, pd, "/lock-holders"))

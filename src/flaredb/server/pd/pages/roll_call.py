@@ -1,4 +1,4 @@
-"""The page that holds a roll call (server/roll_call/), for the health verdict."""
+"""Holds the roll calls (server/roll_call/) for PD's record of health."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class RollCallPages:
         self._api = api
         self._caller = RollCaller(api.loop, api.group_id, tls)
         self._calling = asyncio.Lock()
-        self._last: dict[bool, tuple[float, bytes]] = {}
+        self._last: dict[bool, tuple[float, list[Outcome]]] = {}
         """By whether it has trusted recent results: when the last one began, and its result."""
 
     def routes(self) -> Iterator[web.RouteDef]:
@@ -38,49 +38,56 @@ class RollCallPages:
         """Close the connections to the servers."""
         self._caller.close()
 
-    async def show(self, request: web.Request) -> web.Response:
-        """What each server has said, or why it could not be asked. Not in PD."""
-        arrived_s, trusts_recent = time.monotonic(), "recent" in request.query
+    async def call(self, trusts_recent: bool) -> list[Outcome]:
+        """The outcomes of a roll call that has begun since now. Errors: LeadershipLost."""
+        arrived_s = time.monotonic()
         async with self._calling:
-            began_s, shown = self._last.get(trusts_recent, (-math.inf, b""))
+            began_s, outcomes = self._last.get(trusts_recent, (-math.inf, []))
             if began_s <= arrived_s:
-                began_s, shown = time.monotonic(), await self._call(trusts_recent)
-                self._last[trusts_recent] = began_s, shown
-        return web.Response(body=shown, content_type="application/json")
+                began_s, called = time.monotonic(), await self._caller.call(trusts_recent=trusts_recent)
+                if not self._api.loop.serves:
+                    raise LeadershipLost
+                outcomes = [self._with_connection(outcome) for outcome in called]
+                self._last[trusts_recent] = began_s, outcomes
+        return outcomes
 
-    async def _call(self, trusts_recent: bool) -> bytes:
+    def _with_connection(self, outcome: Outcome) -> Outcome:
+        server = outcome.target.server
+        return outcome._replace(is_connected=not server.is_member and self._api.is_connected(StoreId(server.id)))
+
+    async def show(self, request: web.Request) -> web.Response:
+        """What each server has said, or why it could not be asked. Only the commands of 0.11 read this page."""
         shown: dict[str, Any] = {"stores": [], "members": []}
-        for outcome in await self._caller.call(trusts_recent=trusts_recent):
-            shown["members" if outcome.target.server.is_member else "stores"].append(self._shape(outcome))
-        if not self._api.loop.serves:
-            raise LeadershipLost
-        return msgspec.json.encode(shown) + b"\n"
+        for outcome in await self.call("recent" in request.query):
+            shown["members" if outcome.target.server.is_member else "stores"].append(_shape(outcome))
+        return web.Response(body=msgspec.json.encode(shown) + b"\n", content_type="application/json")
 
-    def _shape(self, outcome: Outcome) -> dict[str, Any]:
-        server, report = outcome.target.server, outcome.report
-        if report is None:
-            assert outcome.failure is not None
-            return {
-                "id": server.id,
-                "failure": _failure_shape(outcome.failure, server.is_member),
-                "answers_peers": outcome.answers_peers,
-                "is_connected": not server.is_member and self._api.is_connected(StoreId(server.id)),
-            }
+
+def _shape(outcome: Outcome) -> dict[str, Any]:
+    server, report = outcome.target.server, outcome.report
+    if report is None:
+        assert outcome.failure is not None
         return {
             "id": server.id,
-            "report": {
-                "heard": report.heard,
-                "unheard": report.unheard,
-                "lacking_regions": outcome.lacking_regions,
-                "behind_regions": report.behind_regions,
-                "lagging": report.lagging,
-                "is_stopping": report.is_stopping,
-                "has_raw": report.has_raw,
-                "failures": [_failure_shape(failure, server.is_member) for failure in report.failures],
-                "has_proof": report.has_proof,
-                "unreached": [],  # the commands of the last release need this field
-            },
+            "failure": _failure_shape(outcome.failure, server.is_member),
+            "answers_peers": outcome.answers_peers,
+            "is_connected": outcome.is_connected,
         }
+    return {
+        "id": server.id,
+        "report": {
+            "heard": report.heard,
+            "unheard": report.unheard,
+            "lacking_regions": outcome.lacking_regions,
+            "behind_regions": report.behind_regions,
+            "lagging": report.lagging,
+            "is_stopping": report.is_stopping,
+            "has_raw": report.has_raw,
+            "failures": [_failure_shape(failure, server.is_member) for failure in report.failures],
+            "has_proof": report.has_proof,
+            "unreached": [],
+        },
+    }
 
 
 def _failure_shape(failure: Failure, is_of_member: bool) -> dict[str, Any]:

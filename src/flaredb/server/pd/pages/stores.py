@@ -208,14 +208,7 @@ class StorePages:
         return json_answer("The stores are tombstones now.")
 
     async def _statuses(self) -> list[StoreStatus]:
-        """Of all stores. Many are asked for in slices, without those that are forgotten meanwhile."""
-        stores, found = self._api.core.stores, []
-        if len(ids := [store.meta.id for store in stores]) <= SLICE:
-            return [*await self._ask(GetStoreStatus())]
-        for start in range(0, len(ids), SLICE):
-            calls = (self._ask(GetStoreStatus(each)) for each in ids[start : start + SLICE] if stores.find(each))
-            found += [status for (status,) in await asyncio.gather(*calls)]
-        return found
+        return await store_statuses(self._ask, self._api)
 
     async def _limit(self, store_id: StoreId | None, request: web.Request) -> None:
         body = await bodies.read_object(request)
@@ -233,6 +226,17 @@ class StorePages:
         if self._api.core.stores.find(store_id) is None:
             raise UnknownStore(f"store {store_id} does not exist")
         return store_id
+
+
+async def store_statuses(ask: Ask, api: PdApi) -> list[StoreStatus]:
+    """Of all stores. Many are asked for in slices, without those that are forgotten meanwhile."""
+    stores, found = api.core.stores, []
+    if len(ids := [store.meta.id for store in stores]) <= SLICE:
+        return [*await ask(GetStoreStatus())]
+    for start in range(0, len(ids), SLICE):
+        calls = (ask(GetStoreStatus(each)) for each in ids[start : start + SLICE] if stores.find(each))
+        found += [status for (status,) in await asyncio.gather(*calls)]
+    return found
 
 
 def _check_kind(kind: str) -> None:
