@@ -7,7 +7,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from bench.ab import timed
-from bench.ab.real_workloads import first_scan, new_replica, raw_queue
+from bench.ab.real_workloads import new_replica
 from bench.ab.timed_calls import LOADS
 from bench.ab.virtual import Figures
 from bench.ab.workloads import (
@@ -67,9 +67,7 @@ GAINS: dict[str, tuple[Workload, str]] = {
     "read_lock_waits": (CONTENDED, "requests, ms"),
     "local_latches": (TASKS, "requests, ms"),
     "sparse_ranges": (SCANS, "engine reads"),
-    "empty_ranges": (Workload("2,000 takes of 10 jobs from a raw queue", raw_queue), "CPU ms"),
     "bulk_loads": (Workload("a new replica of 100 MB", new_replica), "MB written, CPU ms"),
-    "survey": (Workload("the first scan past a million deleted keys", first_scan), "CPU s, CPU s of the deletes"),
 }
 """The first figure is the one that the optimisation must lower."""
 
@@ -81,7 +79,6 @@ TIMED: dict[str, list[tuple[str, int]]] = {
     "parallel_regions": [("wide_scans", 0), ("wide_scans", 2)],
     "read_cache": [("wide_orders", 0)],
     "prefetched_keys": [("orders", 0), ("orders", 2)],
-    "store_checks": [("wide_orders", 0), ("sums", 0), ("far_sums", 20)],
     "lists": [("feeds", 0)],
     "read_leases": [("inserts", 0)],
     "outcome_cache": [("locked_gets", 20)],

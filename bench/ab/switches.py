@@ -26,9 +26,7 @@ except Exception as error:  # Python would print it and go on, with everything o
 
 def all_but(off: Collection[str]) -> dict[str, bool]:
     """Whether each optimisation is on."""
-    is_on = {name: name not in off for name in OPTIMISATIONS}
-    is_on["survey"] &= is_on["sparse_ranges"]  # or it would search the same rows again and again, in vain
-    return is_on
+    return {name: name not in off for name in OPTIMISATIONS}
 
 
 def patches_without(off: Collection[str]) -> list[Patch]:

@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from flaredb.model.commands import TxnRead, TxnWrite
 from flaredb.tuples import pack
-from flaredb.txn.clauses import Checks, Clauses, ValueCondition
-from flaredb.txn.commands import CheckReads, Commit, ConditionalWrite, KvBatchGet, KvScan, Mutation, Op, Prewrite
+from flaredb.txn.clauses import Clauses, ValueCondition
+from flaredb.txn.commands import Commit, ConditionalWrite, KvBatchGet, KvScan, Mutation, Op, Prewrite
 
 ROWS, TENANTS, WAREHOUSES = 10**8, 200, 12
 ROW_BYTES = 140
@@ -59,7 +59,7 @@ class Transaction(NamedTuple):
             yield TxnWrite(Prewrite(puts, min(self.written), 1, 1), size), len(here)
             yield TxnWrite(Commit(here, 1, 2), 0), len(here)
         if read:
-            yield TxnRead(CheckReads(b"", b"", 2, checks=Checks(read))), len(read)
+            yield TxnRead(KvBatchGet([each.key for each in read], 2, frozenset({1}))), len(read)
 
 
 Draw = Callable[[Random], Transaction]

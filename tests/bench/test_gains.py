@@ -20,7 +20,7 @@ from flaredb.sim.optimisations import OPTIMISATIONS
 from tests.marks import soak_except
 from tests.sim.test_optimisations import DRAWN, used  # noqa: F401 - a fixture
 
-ON_REAL_STORES = ("empty_ranges", "bulk_loads", "survey")
+ON_REAL_STORES = ("bulk_loads",)
 """Their figures depend on the machine, so they are not judged."""
 
 
@@ -57,8 +57,8 @@ def shows_gain(row: list[str]) -> bool:
         ("--off lease_reads,leases", "unknown name 'leases'; choose from each, steady_proposals"),
         ("--off=", "unknown name ''"),
         ("--works put2", "unknown name 'put2'; choose from put256"),
-        ("--off each,survey", "takes no other name"),
-        ("--off survey --before src", "needs --works"),
+        ("--off each,lists", "takes no other name"),
+        ("--off lists --before src", "needs --works"),
     ],
 )
 def test_bad_options_are_refused(words: str, error: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -119,8 +119,7 @@ def test_every_timed_call_crosses_the_delayed_link(load: str) -> None:
 
 
 @pytest.mark.nightly
-@pytest.mark.timeout(1_800)  # the survey deletes a million keys twice
-@pytest.mark.parametrize("name", soak_except(gains.GAINS.keys() - {"survey"}, gains.GAINS))
+@pytest.mark.parametrize("name", soak_except(gains.GAINS.keys(), gains.GAINS))
 def test_each_still_gains(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     ab.main(["--off", name, "--rounds", "1"])
     row = cells(capsys.readouterr().out.splitlines()[-1])

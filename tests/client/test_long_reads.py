@@ -31,7 +31,7 @@ class Slow(Timed):
         command = getattr(step, "command", None)
         if isinstance(command, KvScan):
             command.may_stop &= not self.is_tikv
-        is_scan = type(command).__name__ in ("KvScan", "CountKeys", "CheckReads", "Scan", "Checksum")
+        is_scan = type(command).__name__ in ("KvScan", "CountKeys", "Scan", "Checksum")
         self.answer_ms = 1_000 * is_scan
         self.scans_left -= is_scan
         self.is_frozen = is_scan and self.scans_left < 0

@@ -393,7 +393,7 @@ SAMPLE = {
     "Database.increment": ("conditional_writes",),
     "Database.put_many across regions": ("async_commit", "outcome_cache"),
     "Database.transaction": ("local_latches",),
-    "Database.run_transaction optimistic ttls across regions": ("store_checks",),
+    "Database.run_transaction optimistic ttls across regions": (),
     "Database.run_transaction pessimistic transfer in one region": ("one_phase_commit",),
     "View.update": ("single_gets",),
     "Table.insert": ("read_cache",),
@@ -406,5 +406,5 @@ SAMPLE = {
 QUICK_ROW = "Database.increment"
 
 SHORTCUTS = ("conditional_writes", "one_phase_commit", "async_commit", "local_latches", "write_lock_waits")
-SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "store_checks", "read_leases")
+SHORTCUTS += ("single_gets", "outcome_cache", "read_cache", "prefetched_keys", "read_leases")
 """The simulator's switches that change what a client sends for a write."""

@@ -5,7 +5,6 @@ from functools import cache
 import pytest
 
 from flaredb.client.core.txn import single_calls
-from flaredb.client.core.txn.commit import store_checks
 from flaredb.client.core.txn.commit.forms import Candidate, Form
 from flaredb.client.core.txn.reads import cached_reads, read_leases, single_reads
 from flaredb.client.core.txn.shared.local_latches import LocalLatches
@@ -35,7 +34,6 @@ DECISIONS = [
     ("read_cache", ReadCache, "add_count", is_called),
     ("read_cache", cached_reads, "_can_join", is_true),
     ("prefetched_keys", cached_reads, "_can_join", is_true),
-    ("store_checks", store_checks, "can_check", is_true),
     ("read_leases", read_leases, "_count_use", is_called),
 ]
 """A switch, a function through which it acts, and whether a result and its arguments show that it would have acted.

@@ -209,7 +209,7 @@ def test_a_claim_after_a_poll_checks_no_reads(bounds, size_bytes):
         for _ in range(3):
             await jobs_of(rig.other).put(bytes(size_bytes))
             assert len(await claimed(jobs)) == size_bytes
-        assert "CheckReads" not in {type(command).__name__ for command in db.link.sent}
+        assert not [command for command in db.link.sent if getattr(command, "resolved_locks", None)]
 
     Rig(bounds=bounds).run(test)
 

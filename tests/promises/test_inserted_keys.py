@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from flaredb.txn.commands import CheckReads
+from flaredb.txn.commands import KvBatchGet, KvGet
 from tests.promises.kinds import TABLE_BOUNDS, Page, pages, pages_of
 from tests.promises.rig import Rig, outcome
 
@@ -16,7 +16,8 @@ def test_an_insert_without_a_lease_checks_only_the_definition():
         await asyncio.sleep(5)
         db.link.sent.clear()
         await table.insert(Page(9, "/9"))
-        assert sum(isinstance(command, CheckReads) for command in db.link.sent) == 1
+        checks = [each for each in db.link.sent if isinstance(each, KvGet | KvBatchGet) and each.resolved_locks]
+        assert [len(each.keys) if isinstance(each, KvBatchGet) else 1 for each in checks] == [1]
 
     Rig((), TABLE_BOUNDS).run(test)
 

@@ -1,4 +1,4 @@
-"""A transaction fetches nothing twice, and the stores check its reads. Neither changes any result.
+"""A transaction fetches nothing twice, which changes no result, and its commit finds every changed read.
 
 See docs/design/txn.md#validation.
 """
@@ -12,17 +12,14 @@ from random import Random
 
 import pytest
 
-from flaredb.client.core.txn.commit import store_checks
 from flaredb.client.core.txn.state import read_cache
 from flaredb.errors import ConflictError, IndexNotReadyError
 from flaredb.sim.workloads.admin import Admin
-from flaredb.txn.commands import CheckReads
 from flaredb.txn.rows import encode_key
 from tests.promises.kinds import HOUR, TABLE_BOUNDS, Page, hit, pages, pages_of
 from tests.promises.rig import Rig, outcome
-from tests.promises.slow_link import SlowLink
 
-READ_SHORTCUTS = ("read_cache", "prefetched_keys", "store_checks")
+READ_SHORTCUTS = ("read_cache", "prefetched_keys")
 KEYS = [b"%c%d" % (letter, number) for letter in b"ahnt" for number in range(6)]
 
 
@@ -210,18 +207,6 @@ async def reading_widely(db):
     return txn
 
 
-def test_each_region_gets_one_check_at_the_same_time_and_returns_no_rows():
-    async def test(rig):
-        db, times = await filled(rig, bytes(500)), set()
-        txn, link = await reading_widely(db), SlowLink(rig, db)
-        db.link.on_send = lambda: isinstance(db.link.sent[-1], CheckReads) and times.add(rig.now_s)
-        await txn.commit()
-        assert sent(db) == {"Prewrite": 1, "CheckReads": 3, "Commit": 1}
-        assert (len(times), sum(link.sizes["down"])) == (1, 0)
-
-    Rig((), [b"h4"]).run(test)
-
-
 def test_the_write_carries_the_checks_of_many_scans_in_its_region():
     async def test(rig):
         db = await filled(rig)
@@ -236,9 +221,7 @@ def test_the_write_carries_the_checks_of_many_scans_in_its_region():
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("inserted", [b"z", b"a000+", b"a058+"])
-def test_the_checks_of_a_drained_queue_do_not_repeat_all_deleted_keys(inserted, monkeypatch):
-    monkeypatch.setattr(store_checks, "CHECK_ROWS_MAX", 200)
-
+def test_the_scans_of_a_drained_queue_are_checked(inserted):
     async def test(rig):
         db = await rig.open()
         await db.put_many({b"a%03d" % number: b"" for number in range(60)})
@@ -247,8 +230,6 @@ def test_the_checks_of_a_drained_queue_do_not_repeat_all_deleted_keys(inserted, 
             await txn.delete(*await listed(txn.scan(prefix=b"a", limit=1, keys_only=True)))
         await rig.other.put(inserted, b"")
         assert type(await outcome(txn.commit())) is (type(None) if inserted == b"z" else ConflictError)
-        checks = [each for asked in db.link.sent if isinstance(asked, CheckReads) for each in asked.checks.ranges]
-        assert 0 < sum(len(each.left_out) for each in checks) <= 200
 
     Rig().run(test)
 
@@ -268,25 +249,17 @@ def test_a_finished_scan_keeps_no_overwritten_value():
     Rig().run(test)
 
 
-OBSTACLES = {
-    "none": lambda _db, _patch: None,
-    "the client checks, as on TiKV": lambda _db, patch: patch.setattr(store_checks, "can_check", lambda _core: False),
-    "small requests": lambda _db, patch: patch.setattr(store_checks, "CHECK_ROWS_MAX", 20),
-    "undecided ranges": lambda _db, patch: patch.setattr("flaredb.txn.checking.SLICES_MAX", 0),
-}
 CHANGES = {b"a0": True, b"absent": True, b"a4+": True, b"h5": True, b"i": True, b"n0": True, b"t9": True}
 CHANGES |= {b"a1": False, b"a4": False, b"o": False, b"t3": False}
 """Whether a put of the key concerns ``reading_widely``."""
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("obstacle", OBSTACLES)
-def test_a_change_is_found_whoever_checks(obstacle, monkeypatch):
+def test_a_change_is_found():
     async def test(rig):
         for key, conflicts in CHANGES.items():
             db = await filled(rig)
             txn = await reading_widely(db)
-            OBSTACLES[obstacle](db, monkeypatch)
             await rig.other.put(key, b"2")
             assert type(await outcome(txn.commit())) is (ConflictError if conflicts else type(None)), key
 
@@ -310,10 +283,6 @@ def test_a_region_splits_before_its_check(bound, key):
             await asyncio.sleep(0.1)
         await rig.other.put(key, b"2")
         assert type(await outcome(txn.commit())) is (type(None) if key == b"a1" else ConflictError)
-        assert sent(db).keys().isdisjoint(["KvScan", "CountKeys"]) or bound in (
-            b"a4",
-            b"h4",
-        )  # these bounds separate rows
 
     Rig().run(test)
 

@@ -9,8 +9,7 @@ from flaredb.client.core.txn.commit import protocol, stages, validation
 from flaredb.client.core.txn.locking import keepalive
 from flaredb.client.core.txn.state.read_set import ReadRange, ReadSet
 from flaredb.sim.options import Workload
-from flaredb.txn import checking, reads
-from flaredb.txn.clauses import Verdict
+from flaredb.txn import reads
 
 from .mutant import Mutant
 from .shapes import lean, with_clients, with_faults, with_late_syncs
@@ -85,7 +84,6 @@ DATABASE_MUTANTS = tuple(
         "write skew": lambda: [(protocol, "needs_validation", lambda *_: False)],
         "a phantom behind the last row of a scan": _ends_of_scans_forgotten,
         "reads validated below the commit timestamp": _validated_before_the_locks,
-        "a store that finds every range unchanged": lambda: [(checking, "_judge_range", lambda *_: Verdict.HOLDS)],
         "a stale read of a scan's extra key": _extra_key_read_too_early,
         "a reader that trusts its lapsed locks": lambda: [(stages, "validate_locked_reads", lambda *_: iter(()))],
     }.items()

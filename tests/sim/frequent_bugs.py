@@ -61,7 +61,6 @@ FREQUENT = {
     "write skew": 1,
     "a phantom behind the last row of a scan": 7,
     "reads validated below the commit timestamp": 1,
-    "a store that finds every range unchanged": 5,
     "a stale read from the cache of an earlier transaction": 1,
     "a watch that passes locks": 0,
     "commits below what a watch has read": 1,

@@ -27,9 +27,7 @@ from flaredb.sim.shrink import shrink
 from flaredb.sim.world import World
 from flaredb.store.hibernation import sleep
 from flaredb.store.reads import lone_get, rounds
-from flaredb.store.reads.empty_ranges import EmptyRanges
 from flaredb.store.reads.skipping import SkippingView
-from flaredb.store.reads.survey import Survey
 from flaredb.store.ready import ReadyStep
 from flaredb.store.replication import incoming
 from flaredb.store.replication.early_messages import EarlyMessages
@@ -73,9 +71,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "riding_commits": (batching, "_only_clean_up", succeeded),
     "write_lock_waits": (RegionTxns, "await_lock", called),
     "read_lock_waits": (RegionTxns, "await_unlock", called),
-    "empty_ranges": (EmptyRanges, "narrow", lambda left, _, _cf, *bounds: left != bounds),
     "sparse_ranges": (SkippingView, "_look_up", lambda _, _view, cf, *_more: cf == "txn-latest"),
-    "survey": (Survey, "_sparse_part", succeeded),
     "read_ahead": (ReadAhead, "_fetch", called),
     "parallel_regions": (ReadAhead, "_shares", lambda shares, *_: len(shares) > 1),
     "single_gets": (SingleGets, "note", called),
@@ -84,7 +80,6 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "leader_timestamps": (TxnDriver, "_ask_store", sent_with("takes_timestamp")),
     "read_cache": (ReadCache, "get", succeeded),
     "prefetched_keys": (TxnDriver, "_ask_store", sent_with("extra_key")),
-    "store_checks": (TxnDriver, "_ask_store", sent_with("checks")),
     "lists": (lists, "send", called),
     "read_leases": (read_leases, "_take", called),
     "local_latches": (LocalLatches, "join", called),
@@ -168,8 +163,8 @@ def test_seeds_mix_them_and_some_have_all() -> None:
 
 
 def test_a_run_names_those_that_are_off() -> None:
-    settings = [f"optimisations.{name}={name != 'survey'}" for name in OPTIMISATIONS]
-    assert drawn(1, 10, settings).describe().endswith("optimisations off: survey")
+    settings = [f"optimisations.{name}={name != 'log_cache'}" for name in OPTIMISATIONS]
+    assert drawn(1, 10, settings).describe().endswith("optimisations off: log_cache")
 
 
 @pytest.mark.thorough

@@ -18,7 +18,7 @@ from flaredb.store.messages import RequestsReceived
 from flaredb.store.reads.executor import STEP_BYTES, ReadExecutor
 from flaredb.store.state import Clients
 from tests.store import harness
-from tests.store.harness import CONFIG, Cluster, Node, put, region
+from tests.store.harness import CONFIG, Cluster, Node, region
 
 ALL = region(1)
 ROW_BYTES = 100 * KIB
@@ -274,23 +274,6 @@ def test_a_scan_whose_purge_takes_too_long_is_told_so(queue: Cluster) -> None:
     assert "purged" in str(refused)
 
 
-@pytest.mark.parametrize("reverse", [False, True])
-def test_a_queue_that_is_polled_passes_over_its_deleted_rows_once(queue: Cluster, reverse: bool) -> None:
-    leader = queue.await_leader(1)
-    haunted = haunt(leader, [b"q/%06d" % number for number in range(5_000)])
-    low, high = (b"", b"q/9") if reverse else (b"q/", b"q0")
-    poll = Scan(0, low, high, 1, reverse=reverse)
-    expected = [] if reverse else [(b"q/9", b"job")]
-    assert queue.call(leader, ALL, poll) == expected
-    passed = haunted.passed
-    assert passed >= 5_000
-    for _ in range(10):
-        assert queue.call(leader, ALL, poll) == expected
-    assert haunted.passed == passed
-    queue.put(ALL, b"q/002500", b"new")
-    assert queue.call(leader, ALL, poll) == [(b"q/002500", b"new")], "a row in a range that was known to be empty"
-
-
 def test_a_split_check_needs_no_purge_of_deleted_rows() -> None:
     cluster = Cluster([ALL], config=CONFIG.changed(region_split_size_bytes=MIB, region_max_size_bytes=MIB))
     leader = cluster.await_leader(1)
@@ -300,20 +283,6 @@ def test_a_split_check_needs_no_purge_of_deleted_rows() -> None:
         cluster.put(ALL, b"%03d" % number, bytes(100 * KIB))
     cluster.run_until(lambda: len(cluster.regions_of(leader.id)) > 1)
     assert len(haunted.deleted) == 20_000
-
-
-def test_an_empty_range_is_as_of_the_moment_of_its_scan() -> None:
-    """A scan that goes on over several steps knows nothing of what was written after it began."""
-    cluster = Cluster([ALL], config=CONFIG.changed(scan_slice_rows=1))
-    for key in (b"q/9", b"q/91", b"q/92", b"q/93"):
-        cluster.put(ALL, key, b"job")
-    leader = cluster.await_leader(1)
-    haunt(leader, [b"q/%06d" % number for number in range(5_000)])
-    long = cluster.send(leader, ALL, Scan(0, b"q/", b"q0", 10))
-    cluster.run_until(lambda: leader.store._executor.has_work())
-    written = cluster.send(leader, ALL, put(b"q/002500", b"new"))
-    cluster.run_until(lambda: {long, written} <= set(leader.answers))
-    assert cluster.scan(ALL, b"q/", b"q0", limit=1) == [(b"q/002500", b"new")]
 
 
 @pytest.mark.thorough

@@ -15,7 +15,7 @@ STATE = {
     "index": "change_index copies",
     "placement": "cuts heartbeat load pulses reports routes samples",
     "ranges": "cutters expected split_check split_keys",
-    "reads": "clock_watch empty_ranges queue engine_view skipping slices sparse_ranges value_cursor",
+    "reads": "clock_watch queue engine_view skipping slices sparse_ranges value_cursor",
     "replicas": "bootstrap byte_sample notices peer region_map region_views stats table",
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",
     "snapshots": "head_start install outgoing rows",

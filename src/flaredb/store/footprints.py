@@ -82,11 +82,6 @@ def _of_scans(scans: list[raw.Scan]) -> Footprint:
     return Footprint(SCAN, starts, sum([scan.limit for scan in scans]))
 
 
-def _of_check(check: txn.CheckReads) -> Footprint:
-    starts = [low for low, _ in check.checks.read_ranges()]
-    return Footprint(GET, starts, check.checks.work, True, range=(check.start_key, check.end_key))
-
-
 def _of_list(command: txn.ListEntries) -> Footprint:
     listing, bounds = command.listing, (command.start_key, command.end_key)
     return Footprint(SCAN, bounds[:1], listing.limit + len(listing.ranges) + listing.followed, True, range=bounds)
@@ -120,7 +115,6 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     txn.KvGet: lambda c: Footprint(GET, (c.key,), 1, True, _VALUE),
     txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys) + len(c.other_keys), True, _VALUE),
     txn.ListEntries: _of_list,
-    txn.CheckReads: _of_check,
     txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),
     txn.CountKeys: lambda c: Footprint(TALLY, (c.start_key,), 1, True),
     txn.EstimateSize: lambda c: Footprint(TALLY, (c.start_key,), ROUND_ROWS, True),

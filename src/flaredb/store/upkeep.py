@@ -1,5 +1,5 @@
-"""The background jobs of a store: split checks, resampling, scans for watches, the survey of deleted keys, the
-backfill and cleanup of the index, and the removal of expired rows and old versions."""
+"""The background jobs of a store: split checks, resampling, scans for watches, the backfill and cleanup of the
+index, and the removal of expired rows and old versions."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ from flaredb.store.intake import take_request
 from flaredb.store.messages import SplitRequested
 from flaredb.store.ranges.split import split_request
 from flaredb.store.ranges.split_check import SplitCheck, outgrown
-from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.survey import Survey
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.replicas.resampling import Resampling, sample_slice
 from flaredb.store.scans import RegionJob, Runner, Work
@@ -25,9 +23,8 @@ from flaredb.store.watches.commits import FeedScans
 class Upkeep(Runner):
     """The runner with its jobs."""
 
-    def __init__(self, store: StoreState, known: EmptyRanges) -> None:
+    def __init__(self, store: StoreState) -> None:
         engine, next_poll_ms = store.engine, store.now_ms + store.config.sweep_interval_ms
-        self.survey = Survey(engine, known)
         self.garbage = GarbageCollection(engine)
         self.cleanup = Cleanup(engine)
         self.resampling = Resampling(engine, next_poll_ms)
@@ -37,7 +34,7 @@ class Upkeep(Runner):
             self.resampling,
             Backfill(engine, next_poll_ms),
         )
-        super().__init__([*self._region_jobs, Sweeps(engine, next_poll_ms), self.survey, FeedScans(), self.cleanup])
+        super().__init__([*self._region_jobs, Sweeps(engine, next_poll_ms), FeedScans(), self.cleanup])
 
     def check_sizes(self, store: StoreState) -> None:
         """Queue the awake regions that have outgrown their limits, or that need a better sample."""

@@ -8,10 +8,9 @@ See docs/design/txn.md#one-request.
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Sequence
-from enum import IntEnum
 from hashlib import blake2b
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from flaredb.model.modify import Action
 
@@ -22,10 +21,6 @@ clients wait while it is decided, and while it is applied (``python -m bench nei
 CHECKED_ROWS_MAX = 256
 RANGES_MAX = 32
 """Of the conditions of one write."""
-
-CHECK_ROWS_MAX = 16_384
-RANGE_ROWS = 16
-"""One check of reads has so many rows, and each of its ranges counts as so many more."""
 
 KEPT_BYTES_MAX = 1_024
 """Of longer values only a digest is kept."""
@@ -52,14 +47,13 @@ class RowsDigest:
         self.size_bytes = 0
         self._hash = blake2b()
 
-    def add(self, rows: Iterable[tuple[bytes, bytes]], left_out: Container[bytes]) -> bytes:
-        """Add the next rows, except those of the keys ``left_out``. Returns the bytes that it has hashed."""
+    def add(self, rows: Iterable[tuple[bytes, bytes]], left_out: Container[bytes]) -> None:
+        """Add the next rows, except those of the keys ``left_out``."""
         parts = [b"%d,%d:%b%b" % (len(key), len(value), key, value) for key, value in rows if key not in left_out]
         data = b"".join(parts)
         self.rows += len(parts)
         self.size_bytes += len(data) + len(parts) * ROW_OVERHEAD_BYTES
         self._hash.update(data)
-        return data
 
     def value(self) -> bytes:
         """Equal for the same rows, and for no others."""
@@ -79,12 +73,6 @@ class ValueCondition(Struct, array_like=True, forbid_unknown_fields=True):
         mark = (blake2b(value).digest(),) if value is not None and type(self.mark) is tuple else value
         return mark == self.mark and self.expires_ms in (None, expires_ms)
 
-    def shortened(self) -> ValueCondition:
-        """The same with a digest, if that is shorter."""
-        if type(self.mark) is bytes and len(self.mark) > blake2b.MAX_DIGEST_SIZE:
-            return ValueCondition(self.key, (blake2b(self.mark).digest(),), self.expires_ms)
-        return self
-
 
 class RangeCondition(Struct, array_like=True, forbid_unknown_fields=True):
     """A scan of [low, high) finds these rows. An empty ``high`` is no bound."""
@@ -102,56 +90,6 @@ class RangeCondition(Struct, array_like=True, forbid_unknown_fields=True):
         found = RowsDigest()
         found.add(rows if self.digest else (), ())
         return len(rows) == self.rows and self.digest in (b"", found.value())
-
-
-class RangeCheck(RangeCondition):
-    """The same beside the keys at which the transaction saw its own rows."""
-
-    left_out: list[bytes]
-
-    @classmethod
-    def of(cls, condition: RangeCondition, left_out: list[bytes]) -> RangeCheck:
-        """The condition beside these keys."""
-        return cls(**structs.asdict(condition), left_out=left_out)
-
-    @property
-    def work(self) -> int:
-        """Its share of CHECK_ROWS_MAX."""
-        return self.rows + len(self.left_out) + RANGE_ROWS
-
-
-class Checks(Struct, array_like=True, forbid_unknown_fields=True):
-    """The conditions of one check of reads."""
-
-    values: list[ValueCondition] = []
-    ranges: list[RangeCheck] = []
-
-    @property
-    def work(self) -> int:
-        """At most CHECK_ROWS_MAX."""
-        return len(self.values) + sum(each.work for each in self.ranges)
-
-    def read_ranges(self) -> list[tuple[bytes, bytes]]:
-        """What the conditions read, with each key as a range."""
-        return Clauses(values=self.values, ranges=list(self.ranges)).read_ranges()
-
-    def bounds(self) -> tuple[bytes, bytes]:
-        """The smallest range with all of that. Pre: there is a condition."""
-        lows, highs = zip(*self.read_ranges(), strict=True)
-        return min(lows), min(highs) and max(highs)
-
-    def scanned(self) -> tuple[bytes, bytes] | None:
-        """The same for the ranges alone, if there are any."""
-        return Checks([], self.ranges).bounds() if self.ranges else None
-
-
-class Verdict(IntEnum):
-    """What a check says of one condition."""
-
-    UNDECIDED = 0
-    HOLDS = 1
-    CHANGED = 2
-    LOCKED = 3
 
 
 class Change(Struct, array_like=True, forbid_unknown_fields=True, frozen=True):

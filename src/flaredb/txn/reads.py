@@ -27,11 +27,9 @@ from flaredb.txn.answers import (
     TxnKeyError,
     WriteConflict,
 )
-from flaredb.txn.checking import check_reads
 from flaredb.txn.commands import (
     MAX_TS,
     WANTS_LEASE,
-    CheckReads,
     CountKeys,
     EstimateSize,
     Isolation,
@@ -184,12 +182,10 @@ def _query(
         return answer
     if isinstance(command, CountKeys):
         return (yield from _count(command, view, region))
-    if isinstance(command, EstimateSize):
-        bounds = encoded_bounds(command.start_key, command.end_key, region)
-        tally = yield from estimate(view, *bounds, judged_at(command), sample, may_stop=command.may_stop)
-        return PairsAnswer([], tally=tally)
-    assert isinstance(command, CheckReads), command
-    return (yield from check_reads(command, lambda part: read_slices(part, view, region)))
+    assert isinstance(command, EstimateSize), command
+    bounds = encoded_bounds(command.start_key, command.end_key, region)
+    tally = yield from estimate(view, *bounds, judged_at(command), sample, may_stop=command.may_stop)
+    return PairsAnswer([], tally=tally)
 
 
 def _extra_value(scan: KvScan | ListEntries, view: View, region: _Bounds) -> bytes | None:

@@ -90,4 +90,4 @@ def test_random_histories(seed, monkeypatch):
         for ts, expected in (states[-1], rng.choice(states)):
             limit, reverse = rng.choice([3, 1_000]), rng.random() < 0.5
             assert scan(rig, ts, limit, reverse) == expected[:: -1 if reverse else 1][:limit]
-    assert rig.leader.store.empty_ranges.sparse.latest.ranges
+    assert rig.leader.store.sparse_ranges.latest.ranges

@@ -1,21 +1,18 @@
 """Scans that skip deleted keys find what plain ones find, and read little however much was deleted."""
 
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
 from flaredb.engine.rocks import open_rocks
 from flaredb.engine.rocks_scan import Reader
-from flaredb.model.commands import DATA_CFS, PUT, TXN_LATEST, TxnRead
-from flaredb.store.reads import skipping, sparse_ranges, survey
-from flaredb.store.reads.empty_ranges import EmptyRanges
+from flaredb.model.commands import DATA_CFS, PUT, TxnRead
+from flaredb.store.reads import skipping, sparse_ranges
 from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.txn import reads
 from flaredb.txn.commands import MAX_TS, CollectGarbage, Commit, KvScan, Mutation, Op, Prewrite
 from flaredb.txn.decide import decide
-from flaredb.txn.rows import DELETE
 from tests.marks import nightly_after
 from tests.store.txn.rig import Rig, commit, write
 
@@ -26,9 +23,7 @@ class Table:
     """Transactional rows in RocksDB, written and scanned as a store does."""
 
     def __init__(self, engine):
-        known = EmptyRanges()
-        self.engine, self.sparse, self.ts = engine, known.sparse, MS
-        self.survey, self.surveys = survey.Survey(engine, known), False
+        self.engine, self.sparse, self.ts = engine, sparse_ranges.SparseRanges(), MS
 
     def tick(self):
         self.ts += MS
@@ -41,15 +36,6 @@ class Table:
             batch.put(DATA_CFS[cf], key, *value) if kind == PUT else batch.delete(DATA_CFS[cf], key)
         self.engine.write(batch)
         self.sparse.written(rows)
-        if self.surveys:
-            latest = [(key, row) for (cf, key), row in rows.items() if cf == TXN_LATEST and row]
-            self.survey.note([(key, row) for key, row in latest if row[0] >= DELETE])
-            self.run_survey()
-
-    def run_survey(self):
-        store = SimpleNamespace(wall_ms=self.ts // MS)
-        while self.survey.poll(store):
-            self.survey.run_slice(store)
 
     def prewrite(self, op, keys, expires_ms=0):
         self.run(Prewrite([Mutation(op, key, b"v", expires_ms=expires_ms) for key in keys], keys[0], self.tick(), 9))
@@ -85,13 +71,10 @@ def table(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("surveys", [False, True])
+@pytest.mark.parametrize("size_bytes", [sparse_ranges.SIZE_BYTES_MAX, 20_000])
 @pytest.mark.parametrize("seed", nightly_after(1, range(3)))
-def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, seed, surveys):
-    table.surveys = surveys
-    for name, value in {"DELETES_PER_PROBE": 3, "EXPIRING_PER_PROBE": 3, "CHUNK_ROWS": 4, "PROBE_ROWS": 12}.items():
-        monkeypatch.setattr(survey, name, value)
-    monkeypatch.setattr(sparse_ranges, "SIZE_BYTES_MAX", 20_000 if surveys else sparse_ranges.SIZE_BYTES_MAX)
+def test_scans_find_the_same_whatever_happens_to_the_rows(table, monkeypatch, seed, size_bytes):
+    monkeypatch.setattr(sparse_ranges, "SIZE_BYTES_MAX", size_bytes)
     for name, value in {"LIVE_MAX": 12, "END_KEYS": 2, "GONE_MAX": 30, "RANGES_MAX": 8}.items():
         monkeypatch.setattr(sparse_ranges, name, value)
     for name, value in {"LIVE_MAX": 12, "TRACES_MAX": 4, "GONE_MIN": 2}.items():
@@ -201,53 +184,6 @@ def test_a_store_keeps_its_ranges_up_to_date():
     rig.do(write(Prewrite([Mutation(Op.DELETE, key) for key in keys], keys[0], ts, 9)))
     rig.do(commit(ts, rig.take_ts(), *keys))
     assert first() == []
-    assert rig.leader.store.empty_ranges.sparse
+    assert rig.leader.store.sparse_ranges
     rig.put(b"050")
     assert first() == [b"050"]
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize("reverse", [False, True])
-@pytest.mark.parametrize("order", ["up", "down", "shuffled", "one by one", "expired"])
-def test_the_first_scan_after_mass_deletes_passes_over_little(table, monkeypatch, reverse, order):
-    table.surveys = True
-    keys = [b"k%05d" % n for n in range(1_000 if order == "one by one" else 3_000)]
-    table.write(Op.PUT, [b"%b%03d" % (side, n) for side in (b"a", b"z") for n in range(100)])
-    table.write(Op.PUT, keys, table.ts // MS + 50 if order == "expired" else 0)
-    if order == "expired":
-        table.ts += 50 * MS
-        table.run_survey()
-    else:
-        Random(1).shuffle(keys) if order == "shuffled" else keys.sort(reverse=order == "down")
-        size = 1 if order == "one by one" else 500
-        for at in range(0, len(keys), size):
-            table.write(Op.DELETE, sorted(keys[at : at + size]))
-    scan, passed = Reader.scan, []
-
-    def counted(self, cf, start, end, **how):
-        rows = list(scan(self, cf, start, end, **how | {"deleted_max": min(how["deleted_max"], 1_000)}))
-        passed.extend(rows)
-        return iter(rows)
-
-    monkeypatch.setattr(Reader, "scan", counted)
-    assert table.scan(KvScan(b"k", b"l", 1, table.tick(), reverse)).pairs == []
-    assert len(passed) <= 64
-
-
-def test_scattered_deletes_leave_nothing_to_keep_up_to_date(table):
-    table.surveys = True
-    keys = [b"k%05d" % n for n in range(2_000)]
-    table.write(Op.PUT, keys)
-    table.write(Op.DELETE, keys[::2])
-    assert not table.sparse
-
-
-def test_every_replica_knows_of_mass_deletes():
-    rig = Rig()
-    keys, ts = [b"%03d" % n for n in range(100)], rig.take_ts()
-    rig.do(write(Prewrite([Mutation(Op.DELETE, key) for key in keys], keys[0], ts, 9)))
-    rig.do(commit(ts, rig.take_ts(), *keys))
-    rig.do(write(Prewrite([Mutation(Op.PUT, b"other", b"")], b"other", rig.take_ts(), 9)))
-    for node in rig.nodes.values():
-        sparse = node.store.empty_ranges.sparse
-        assert all(family.covers(reads.encode_key(b"050")) for family in (sparse.latest, sparse.locks))

@@ -16,7 +16,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX
 from flaredb.store.costs import READ_WORK, WRITE_WORK, scanned_rows, work_of
 from flaredb.store.footprints import SCAN, WRITE, describe, footprint_of
-from flaredb.txn.commands import CheckReads, ConditionalWrite, Prewrite
+from flaredb.txn.commands import ConditionalWrite, KvBatchGet, KvGet, KvScan, Prewrite
 
 SAMPLES_MAX = 256
 """In one period. Beyond that, half of them are dropped and requests are sampled half as often."""
@@ -44,8 +44,8 @@ class Sample(NamedTuple):
     """No other request came with it or waited."""
 
     keys: int = 1
-    """The keys that it reads or writes for its client. Of a transaction's commit only the prewrite counts, because
-    the number of its other writes and of its checks depends on the regions' bounds."""
+    """The keys that it reads or writes for its client. Of a transaction's writes only the prewrite counts, because
+    the number of the others depends on the regions' bounds."""
 
     primary: bytes | None = None
     """The key that decides its commit, if that has two phases. Empty for a check of reads, which does not name it."""
@@ -112,6 +112,11 @@ def _shown(key: bytes, is_txn: bool) -> bytes:
     return encode_memcomparable(key[:SHOWN_KEY_BYTES_MAX]) if is_txn and key else key[:SHOWN_KEY_BYTES_MAX]
 
 
+def _is_check(read: object) -> bool:
+    """A commit that checks its reads has to pass its own locks. Other reads seldom pass an older transaction's."""
+    return isinstance(read, KvGet | KvBatchGet | KvScan) and any(ts < read.version for ts in read.resolved_locks)
+
+
 def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | None:
     """A scan counts at its first key."""
     command, footprint = request.command, footprint_of(request)
@@ -132,7 +137,7 @@ def _sample_of(request: Request, rng: Random, *, is_alone: bool) -> Sample | Non
     counted, primary = 0 if isinstance(command, TxnWrite) else rows, None
     if isinstance(command, TxnWrite) and isinstance(command.command, Prewrite):
         counted, primary = rows, None if command.command.try_one_pc else command.command.primary[:KEY_SIZE_BYTES_MAX]
-    elif isinstance(command, TxnRead) and isinstance(command.command, CheckReads):
-        counted, primary = 0, b""
+    elif isinstance(command, TxnRead) and _is_check(command.command):
+        primary = b""
     kinds, is_replica_read = (is_write, is_txn, is_alone), request.replica_read and is_txn and not is_write
     return Sample(request.region_id, low, key, high, work, spanning_work, *kinds, counted, primary, is_replica_read)

@@ -24,13 +24,12 @@ from flaredb.model.pages import has_only_values, rows_in_page, size_of_rows
 from flaredb.model.region import Region
 from flaredb.store.config import StoreConfig
 from flaredb.store.expiry.rows import is_expired, without_expired
-from flaredb.store.reads.empty_ranges import EmptyRanges
-from flaredb.store.reads.engine_view import DELETED_MAX as DELETED_MAX
-from flaredb.store.reads.engine_view import EngineView
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
+from flaredb.store.reads.sparse_ranges import SparseRanges
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
-from flaredb.txn.commands import CheckReads, CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock
+from flaredb.txn.commands import CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock
 from flaredb.txn.reads import QuickStep, encoded_bounds, judged_at, read_slices
 from flaredb.txn.span_view import for_readers
 from flaredb.wire.crc64 import crc64_xz
@@ -82,11 +81,10 @@ class ReadJob:
 
     __slots__ = (
         "_config",
-        "_empty_ranges",
         "_engine",
+        "_sparse",
         "_wall_ms",
         "engine_view",
-        "has_expired",
         "is_new",
         "is_single_scan",
         "left_bytes",
@@ -105,25 +103,22 @@ class ReadJob:
         self,
         engine: Engine,
         config: StoreConfig,
-        empty_ranges: EmptyRanges,
+        sparse: SparseRanges,
         peer: Peer,
         request: Request,
-        deleted_max: int,
         wall_ms: int,
     ) -> None:
         """``wall_ms``: Unix time when the read began; rows that had expired by then are left out."""
         self._engine = engine
         self._config = config
         self._wall_ms = wall_ms if peer.stats.has_expiring else 0
-        self._empty_ranges = empty_ranges
+        self._sparse = sparse
         self.row_bytes = max(SLICE_BYTES // config.scan_slice_rows, 1)
         self.request = request
         self.peer = peer
         self.region = peer.region
         """As it was when the read began."""
-        self.engine_view = EngineView(engine, deleted_max)
-        self.has_expired = False
-        """True once a row was left out because it had expired."""
+        self.engine_view = EngineView(engine, DELETED_MAX)
         self.is_single_scan = isinstance(request.command, Scan) and not self._wall_ms
         """True if one iterator reads everything. It is a snapshot itself."""
         self.is_new = True
@@ -171,9 +166,8 @@ class ReadJob:
         view = scanned = None
         if isinstance(asked, KvScan | RangeQuery | ScanLock):
             ts, version = (0, 0) if isinstance(asked, ScanLock) else (judged_at(asked), asked.version)
-            sparse = self._empty_ranges.sparse
-            view = SkippingView(self._engine, self.engine_view, sparse, ts, lambda: self.peer.spans, version)
-            scanned = asked.checks.scanned() if isinstance(asked, CheckReads) else (asked.start_key, asked.end_key)
+            view = SkippingView(self._engine, self.engine_view, self._sparse, ts, lambda: self.peer.spans, version)
+            scanned = asked.start_key, asked.end_key
         sample = None
         if isinstance(asked, EstimateSize):
             sample = self.peer.stats.sample.of_database(*encoded_bounds(asked.start_key, asked.end_key, bounds))
@@ -199,8 +193,6 @@ class ReadJob:
     def _scan(self, scan: Scan) -> Generator[None]:
         start, end = clip(self.region, scan.start, scan.end)
         engine_view, found, row_bytes, unread_bytes = self.engine_view, self.rows, self.row_bytes, -1
-        if self._empty_ranges and engine_view.reader is self._engine:
-            start, end = self._empty_ranges.narrow(scan.cf, start, end)
         self.left_bytes -= SCAN_BYTES
         if self.left_bytes <= 0:
             yield
@@ -264,7 +256,6 @@ class ReadJob:
     def _take_live(self, page: Rows, limit: int) -> int:
         """Add the page's rows that have not expired to the result, at most ``limit``, and empty it."""
         live = without_expired(self.engine_view.reader, page, self._wall_ms)
-        self.has_expired |= len(live) < len(page)
         page.clear()
         del live[limit:]
         self.rows += live

@@ -2,7 +2,7 @@
 
 A key that was deleted, by name or by a range tombstone, or that has expired keeps its row until garbage collection, and
 the engine keeps a trace of every removed row and lock for longer. Scans that meet many of them note the range here
-(skipping.py), and so do mass deletes (survey.py). Later scans look up its keys. See docs/design/mvcc.md#counts.
+(skipping.py). Later scans look up its keys. See docs/design/mvcc.md#counts.
 """
 
 from __future__ import annotations
@@ -139,11 +139,6 @@ class SparseFamily:
             yield low, high, known
             start, end = (start, low) if reverse else (high, end)
 
-    def covers(self, key: bytes) -> bool:
-        """Whether the key is in a range."""
-        at = bisect_right(self._starts, key)
-        return at > 0 and key < self.ranges[at - 1].end
-
     def adjoins(self, start: bytes, end: bytes) -> bool:
         """Whether a range ends at ``start`` or begins at ``end``. Pre: none overlaps [start, end)."""
         at = bisect_left(self._starts, start)
@@ -235,11 +230,14 @@ class SparseRanges:
     __slots__ = ("latest", "locks")
 
     def __init__(self) -> None:
-        self.latest = SparseFamily()
-        self.locks = SparseFamily(live_factor=LOCKS_FACTOR)
+        self.clear()
 
     def __bool__(self) -> bool:
         return bool(self.latest.ranges or self.locks.ranges)
+
+    def clear(self) -> None:
+        """Forget all ranges, because rows were written without a call of ``written``."""
+        self.latest, self.locks = SparseFamily(), SparseFamily(live_factor=LOCKS_FACTOR)
 
     def written(self, rows: Mapping[tuple[int, bytes], bytes | None]) -> None:
         """Take the rows that a step has written, by column family and key. None: deleted."""

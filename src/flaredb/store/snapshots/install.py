@@ -28,7 +28,7 @@ from flaredb.model.region import Region
 from flaredb.raft import RequestSnapshotDropped, Snapshot
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import ReceivedSnapshot, SnapshotFiles
-from flaredb.store.reads.slices import DELETED_MAX
+from flaredb.store.reads.engine_view import DELETED_MAX
 from flaredb.store.replicas.bootstrap import write_region
 from flaredb.store.replicas.peer import Install, Peer
 from flaredb.store.rows import wipe_range

@@ -55,7 +55,7 @@ def _choose_entry(store: StoreState, peer: Peer, write: ConditionalWrite, latche
 def rows_for_conditions(store: StoreState, start_ts: int, spans: Spans | None) -> SkippingView:
     """A row that was gone at ``start_ts``, and has not been written since, is gone at the commit timestamp too."""
     engine_view = EngineView(store.engine, DELETED_MAX)
-    return SkippingView(store.engine, engine_view, store.empty_ranges.sparse, start_ts, lambda: spans)
+    return SkippingView(store.engine, engine_view, store.sparse_ranges, start_ts, lambda: spans)
 
 
 def collect_deletion(peer: Peer, request: Request, deadline_ms: int) -> None:

@@ -9,8 +9,7 @@ from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Operation, Request, TxnDelete, TxnWrite
 from flaredb.model.errors import StaleCommand
 from flaredb.model.region import Region
-from flaredb.store.reads.engine_view import EngineView
-from flaredb.store.reads.slices import DELETED_MAX
+from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.state import StoreState
 from flaredb.store.txn.latches import Pending
 from flaredb.store.txn.region_txns import RegionTxns

@@ -39,13 +39,10 @@ from flaredb.store.replicas.byte_sample import HASH_SEED, ROW_WEIGHT, ByteSample
 from flaredb.store.replicas.stats import RegionStats
 from flaredb.store.watches.history import Recorder
 from flaredb.store.writes.pending import PendingWrites, Written
-from flaredb.txn import rows as versions
 
 LISTED_ROWS_MAX = 64
 """The keys of a deleted range leave the index at once if they are so few, and else in the background."""
 
-_VANISHING = bytes([versions.DELETE])
-"""A version begins with its kind, and those that expire come after this one."""
 
 _UNREADABLE = encode_expiry(0)
 
@@ -66,7 +63,7 @@ class Target(Protocol):
 class RowWriter:
     """Stages operations of any number of regions in one batch. Each sees what the earlier ones did."""
 
-    __slots__ = ("_batch", "_index", "_pending", "_wall_ms", "read_bytes", "vanishing")
+    __slots__ = ("_batch", "_index", "_pending", "_wall_ms", "read_bytes")
 
     def __init__(self, engine: Engine, batch: WriteBatch, index: ChangeIndex | None = None) -> None:
         self._batch = batch
@@ -75,8 +72,6 @@ class RowWriter:
         self._wall_ms = 0
         self.read_bytes = 0
         """Of the stored values that swaps and other changes have read, or that are recorded for watches."""
-        self.vanishing: list[tuple[bytes, bytes]] = []
-        """The rows of ``txn-latest`` in the batch that are deletes, or expire (reads/survey.py)."""
 
     @property
     def written(self) -> Written:
@@ -137,8 +132,6 @@ class RowWriter:
                     if self._index is not None:
                         self._index.note_expiry(key, decode_expiry(value), self._batch)
                     has_expiring = True
-                elif cf == TXN_LATEST and value >= _VANISHING:
-                    self.vanishing.append((key, value))
             elif has_expiring:
                 self._set_expiry(target, key, 0)
             puts += 1

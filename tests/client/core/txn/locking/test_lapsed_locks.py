@@ -10,7 +10,7 @@ from flaredb.client.core.steps import AskTimestamp, AskTxnStore
 from flaredb.errors import ConflictError, LockTimeoutError, RequestRefusedError
 from flaredb.testing import MemoryDatabase, MemoryStore
 from flaredb.txn.answers import Abort, PessimisticLockAnswer
-from flaredb.txn.commands import CheckReads, PessimisticLock
+from flaredb.txn.commands import KvScan, PessimisticLock
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.test_plans import Interrupted
 from tests.client.test_database import conflicts
@@ -126,7 +126,7 @@ def test_a_page_that_was_fetched_ahead_is_no_conflict():
     db._client._run(txn._operations.page(cursor))
 
     def let_the_next_page_arrive(command):
-        if isinstance(command, CheckReads):
+        if isinstance(command, KvScan):
             store.before = lambda _command: None
             assert db._client._run(txn._operations.page(cursor))
 

@@ -1,8 +1,7 @@
 """Serializable commits: between the two phases, check at the commit timestamp what the transaction has read.
 
 If all is as it was, the transaction could as well have run at that one moment. Keys that it locks need no
-check: their prewrite has failed if they changed. The client reads again what the stores do not check (store_checks.py).
-See docs/design/txn.md#validation.
+check: their prewrite has failed if they changed. The client reads the rest again. See docs/design/txn.md#validation.
 """
 
 from __future__ import annotations
@@ -95,19 +94,11 @@ def confirm_guesses(core: TxnCore, txn: TxnState, deadline_ms: int) -> Plan[None
 
 def _check(core: TxnCore, txn: TxnState, values: list[ValueCondition], ts: int, deadline: Deadline) -> Plan[None]:
     """Check these values, and all ranges that the transaction has read."""
-    from flaredb.client.core.txn.commit.store_checks import StoreChecks  # here, because short programs rarely need it
-
     start_ts, all_reads = txn.attempt.start_ts, txn.reads or ReadSet()
     view = ReadView(ts, SeenTxns(holder_ts=start_ts, resolved={start_ts}))
-    checks = StoreChecks(core, view, deadline, all_reads.key_bytes // max(len(all_reads.keys), 1))
-    yield from checks.run(values, list(all_reads.ranges))
-    if isinstance(checks.changed, ReadRange):
-        raise range_changed(all_reads, *checks.changed.passed())
-    if checks.changed is not None:
-        raise _key_changed(txn, checks.changed.key)
-    plans = [_check_range(core, view, all_reads, each, deadline) for each in checks.scans]
-    if checks.values:
-        plans.append(_check_keys(core, view, txn, checks.values, deadline))
+    plans = [_check_range(core, view, all_reads, each, deadline) for each in all_reads.ranges]
+    if values:
+        plans.append(_check_keys(core, view, txn, values, deadline))
     yield from (plans[0] if len(plans) == 1 else run_together(core, plans))
 
 

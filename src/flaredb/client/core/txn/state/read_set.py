@@ -7,9 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import field
-from hashlib import blake2b
-
-from msgspec import Struct
 
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
@@ -20,18 +17,6 @@ from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.clauses import ROW_OVERHEAD_BYTES, Mark, RangeCondition, RowsDigest, ValueCondition, mark_of
 
 
-class ReadPage(Struct, frozen=True):
-    """The snapshot's rows in a part of a scanned range. They came from one region, so one store can check them."""
-
-    low: bytes
-    high: bytes
-    rows: int = 0
-    size_bytes: int = 0
-    digest: bytes = b""
-    ends: tuple[bytes, ...] = ()
-    """The first and the last key. A count knows neither these nor a digest."""
-
-
 @dataclass(slots=True, eq=False)
 class ReadRange:
     """A scan, and the rows that it has found."""
@@ -39,9 +24,6 @@ class ReadRange:
     spec: ScanSpec
     own_keys: OwnKeys
     """Where the scan saw the transaction's writes and locks in place of the snapshot's rows."""
-
-    pages: list[ReadPage] = field(default_factory=list)
-    """Together they cover ``passed()``."""
 
     digest: RowsDigest = field(default_factory=RowsDigest)
     last: bytes | None = None
@@ -58,19 +40,13 @@ class ReadRange:
 
     def add_page(self, rows: list[Row], is_last: bool) -> None:
         """Take the next rows. ``is_last``: there are no more."""
-        own, before = self.own_keys, self.passed()
-        others = [row for row in rows if row[0] not in own] if own else rows
-        data = self.digest.add(others, ())
+        self.digest.add(rows, self.own_keys)
         self.last = None if is_last else rows[-1][0]
-        low, high = self.passed()
-        if self.pages:
-            low, high = (low, before[0]) if self.spec.reverse else (before[1], high)
-        ends = (others[0][0], others[-1][0]) if others else ()
-        self.pages.append(ReadPage(low, high, len(others), len(data), blake2b(data).digest(), ends))
 
-    def condition(self, low: bytes, high: bytes, rows: int, digest: bytes) -> RangeCondition:
-        """That the same scan finds these rows in a part of its range, for a store to check."""
-        return RangeCondition(low, high, self.spec.reverse, self.spec.projection.keys_only, rows, digest)
+    def condition(self) -> RangeCondition:
+        """That the same scan finds the same rows, for a store to check."""
+        spec, found = self.spec, self.digest
+        return RangeCondition(*self.passed(), spec.reverse, spec.projection.keys_only, found.rows, found.value())
 
     def passed(self) -> tuple[bytes, bytes]:
         """The part of the range on which its rows depend."""
