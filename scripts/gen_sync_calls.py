@@ -34,6 +34,7 @@ REPLACED = (
     (r"\bAwaitable\[(\w+)\]", r"\1"),
     (r"\bAsync(Typed\w+|Iterator|DictReads|DictWrites|AsMapping)\b", r"\1"),
     (r"\bAsync(Calls|Scan|Pending|Reads|Writes|Watch|Runner|CallOrder)\b", r"Sync\1"),
+    (r"\bfrom flaredb\.aio import\b", "from flaredb import"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"__a(iter|next|enter|exit)__", r"__\1__"),
 )

@@ -128,3 +128,10 @@ def test_hints_name_the_real_classes(package):
     assert typing.get_type_hints(package.Database.transaction)["return"] is package.Transaction
     work = next(iter(typing.get_type_hints(package.Database.run_transaction).values()))
     assert (typing.get_origin(work), typing.get_args(work)[0]) == (Callable, [package.Transaction])
+
+
+def test_views_of_raw_data_load_no_transactions():
+    program = "import flaredb, sys; flaredb.connect, flaredb.TypedClient; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+    assert "flaredb.client.interface" in loaded
+    assert "flaredb.client.core.txn.operations" not in loaded

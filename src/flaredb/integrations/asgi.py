@@ -12,11 +12,9 @@ from datetime import timedelta
 from typing import Any, Literal, cast
 
 import flaredb
-from flaredb._sync.calls.data import SyncWrites
-from flaredb._sync.views import view as sync_view
-from flaredb.client.calls.aio_data import AsyncWrites
-from flaredb.client.core.limits import in_seconds
-from flaredb.client.directory.naming import path_of
+from flaredb._sync.interface.calls import SyncWrites
+from flaredb.client.interface import in_seconds, path_of
+from flaredb.client.interface.aio_calls import AsyncWrites
 from flaredb.client.views import aio_view
 from flaredb.integrations import typed_json
 from flaredb.integrations.session_ids import without_ids
@@ -129,12 +127,12 @@ class _OwnDatabase:
 
 def _awaitable(db: Any) -> AsyncWrites:
     """A database, client or view of bytes with calls for asyncio. Errors: TypeError for anything else."""
-    is_view = isinstance(db, sync_view.View | aio_view.View)
+    is_view = isinstance(db, flaredb.View | aio_view.View)
     if is_view and not db._coding.reads_everything:
         raise TypeError("sessions are stored as bytes, but this db has a codec: pass its .raw")
     if not hasattr(db, "get_many"):
         raise TypeError(f"db must be a database, a client, a directory or a URL, not {type(db).__name__}")
-    return cast(AsyncWrites, _InThreads(lambda: db) if isinstance(db, SyncWrites | sync_view.View) else db)
+    return cast(AsyncWrites, _InThreads(lambda: db) if isinstance(db, SyncWrites | flaredb.View) else db)
 
 
 class SessionMiddleware:

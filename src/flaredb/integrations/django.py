@@ -24,14 +24,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 import flaredb
-from flaredb._sync.calls.data import SyncWrites
-from flaredb._sync.database.database import Database
-from flaredb._sync.raw.calls import SyncCalls
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.errors import partial_write
-from flaredb.client.core.limits import in_seconds
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.directory.naming import is_spelled_as_path, path_of
+from flaredb import Database, Transaction
+from flaredb._sync.interface.calls import SyncWrites
+from flaredb._sync.interface.clients import SyncCalls
+from flaredb.client.interface import in_seconds, is_spelled_as_path, partial_write, path_of
+from flaredb.client.interface.plans import repeatable
 from flaredb.errors import ClientError, NotSupportedError
 from flaredb.integrations import typed_json
 from flaredb.integrations.session_ids import without_ids

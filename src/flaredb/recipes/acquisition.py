@@ -7,12 +7,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
-from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.shared.txn_core import TxnCore
-from flaredb.client.core.txn.state.adds import decimal_sum
-from flaredb.client.core.txn.state.read_view import Expiry
+from flaredb.client.interface import Plan, ScanSpec, decimal_sum
+from flaredb.client.interface.plans import KEYS_ONLY, Expiry, TxnOperations
 from flaredb.recipes.tokens import least_token_at
 from flaredb.txn.times import physical_ms
 
@@ -27,12 +23,6 @@ class LineKeys(NamedTuple):
     def of(self, ticket: int) -> bytes:
         """The key of a waiter."""
         return self.waiters + b"%020d" % ticket
-
-
-def count_wait(core: TxnCore, key: bytes, waited_s: float) -> Plan[None]:
-    """Have a wait for a lock or slot counted as contention. Stores see only a watch."""
-    yield from ()  # a plan, because only the driver's thread may count
-    core.count_wait(key, core.now_ms() - round(waited_s * 1000))
 
 
 class Acquisition:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import SupportsFloat
 
-from flaredb.client.core.limits import in_seconds
+from flaredb.client.interface import in_seconds
 
 
 def check_at_least(minimum: int, **arguments: float) -> None:

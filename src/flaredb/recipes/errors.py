@@ -1,3 +1,3 @@
 """The error of recipes."""
 
-from flaredb.client.core.errors import LeaseLostError as LeaseLostError
+from flaredb.errors import LeaseLostError as LeaseLostError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from flaredb.client.runtime.clock import now_s, wall_s
+from flaredb.client.interface import now_s, wall_s
 
 DRIFT = 0.01
 """The share of a ttl that is left to the cluster's rounding, and to clocks that differ a little."""

@@ -15,12 +15,12 @@ import flaredb
 from flaredb.client.core.steps import AskStore
 from flaredb.client.core.txn.commit import conditional
 from flaredb.client.core.txn.guesses import Guess
+from flaredb.client.interface.threads import whole
 from flaredb.client.runtime.driver import Driver
 from flaredb.client.txn.cores import txn_core
 from flaredb.local.waiting import wait_until
 from flaredb.model.outcomes import Cause, NotSent
 from flaredb.recipes import Queue
-from flaredb.recipes.threads import whole
 from flaredb.rpc.direct_links import DirectLink
 from tests.client.direct_rig import LISTS, Exit, at_bytecode, direct, holding, prepare_list  # noqa: F401
 from tests.patience import HANG_S

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from flaredb.client.calls.clients import client_of
 from flaredb.client.core.limits import Buffer, Timeout
 from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import ScanSpec, check_flag
@@ -49,7 +50,6 @@ def read_page(
 ) -> Page[Row]:
     """A page of anything that scans bytes."""
     from flaredb.client.pages import PageQuery  # here, because many programs read no pages
-    from flaredb.client.views.joining import client_of
 
     query = PageQuery(start, end, prefix, reverse, limit, client_of(calls).options)
     last = query.last_key(after)

@@ -13,12 +13,11 @@ from typing import Any, Generic, ParamSpec, TypeVar
 
 import msgspec
 
-from flaredb._sync.database.database import Database
+from flaredb import Database
 from flaredb._sync.recipes.calls import DbOrView, Key, locate
 from flaredb._sync.views.view import View
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.core.txn.guesses import Guess
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import now_s
+from flaredb.client.interface.plans import Guess, repeatable
 from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.cache_keys import CacheKeys, Call, marker_value, version_of

@@ -6,19 +6,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, cast
 
-from flaredb._sync.database.database import Database
-from flaredb._sync.txn.transaction import Transaction
+from flaredb import Database, SwapResult, Transaction
 from flaredb._sync.views.transaction import TypedTransaction
 from flaredb._sync.views.view import View
-from flaredb.client.core.limits import as_bytes
-from flaredb.client.core.results import SwapResult
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import as_bytes, now_s
 from flaredb.client.views.joining import joined
 from flaredb.errors import NotSupportedError, WatchLostError, WrongLoopError
 from flaredb.recipes.threads import Db, Event, check_client, is_set_within
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.events import CommitEvent
+    from flaredb.client.interface.plans import CommitEvent
 
 Txn = Transaction | TypedTransaction[Any, Any]
 DbOrView = Db | View[Any, Any]

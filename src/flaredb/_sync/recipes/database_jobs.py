@@ -8,12 +8,10 @@ import secrets
 import time
 from functools import partial
 
-from flaredb._sync.database.database import Database
+from flaredb import Database, Transaction
 from flaredb._sync.recipes.tries_limit import TriesLimit
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.limits import prefix_end
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.core.txn.guesses import Guess
+from flaredb.client.interface import prefix_end
+from flaredb.client.interface.plans import Guess, repeatable
 from flaredb.errors import ConflictError
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.recipes.claims import Claim

@@ -7,14 +7,11 @@ import logging
 import os
 import secrets
 
-from flaredb._sync.database.database import Database
+from flaredb import Database, Transaction
+from flaredb._sync.interface.clients import run_optimistic
 from flaredb._sync.recipes.calls import Txn, occupy, transaction_of, vacate
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.limits import check_exact_ttl
-from flaredb.client.core.tickets import BegunWork
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.core.txn.single_calls import repeated
-from flaredb.client.views.joining import client_of
+from flaredb.client.interface import BegunWork, check_exact_ttl, client_of
+from flaredb.client.interface.plans import repeatable
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
 from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import Acquisition, LineKeys
@@ -107,7 +104,7 @@ class Lease:
         acquisition = Acquisition({lease._key: lease._value for lease in leases}, check_exact_ttl(ttl), line, counter)
         validity, may_be_written = leases[0]._new_validity(), True
         try:
-            token = db._run(repeated(db._operations.core(), acquisition.run, None, then_locks=False))
+            token = run_optimistic(db, acquisition.run)
         except ClientError as error:
             may_be_written = error.undetermined
             raise

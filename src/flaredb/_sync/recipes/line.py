@@ -6,13 +6,13 @@ import contextlib
 import logging
 from collections.abc import Callable
 
-from flaredb._sync.database.database import Database
+from flaredb import Database
+from flaredb._sync.interface.clients import count_wait
 from flaredb._sync.recipes.calls import POLL_S, Alarm, seconds_until
-from flaredb.client.core.tickets import BegunWork
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import BegunWork, now_s
+from flaredb.client.interface.plans import repeatable
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
-from flaredb.recipes.acquisition import LineKeys, count_wait
+from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.threads import Db, Event, is_set_within, whole
 
 log = logging.getLogger("flaredb.recipes.line")
@@ -91,7 +91,7 @@ class LineWait:
         """In a database, count a wait that ends now."""
         if isinstance(self._db, Database):
             with contextlib.suppress(ClientError):
-                self._db._run(count_wait(self._db._operations.core(), self._name, now_s() - since_s))
+                count_wait(self._db, self._name, now_s() - since_s)
 
     def _step[T](self, attempt: Callable[[LineKeys | None], T | None], due_s: float | None, stop: Event) -> T | None:
         """Try if it is this waiter's turn; else wait until it may be."""

@@ -6,17 +6,18 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
-from flaredb._sync.database.database import Database
+from flaredb import Database
+from flaredb._sync.interface.clients import timestamp_or_clock
 from flaredb._sync.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb._sync.recipes.lease import Lease
 from flaredb._sync.recipes.line import LineWait
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import now_s
 from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.threads import Event, caller_id, is_set_within, whole
-from flaredb.recipes.tokens import least_raw_token
+from flaredb.recipes.tokens import RAW_WAIT_MS, least_token_at
 
 
 class Lock:
@@ -121,7 +122,7 @@ class Lock:
         if isinstance(db, Database):
             taken, token = Lease.take_any(db, [lease], line, counter)
             return token if taken else None
-        least = db._run(least_raw_token(db._core))
+        least = least_token_at(timestamp_or_clock(db, RAW_WAIT_MS))
         if not lease.take():
             return None
         token = db.increment(counter, idempotent=True)

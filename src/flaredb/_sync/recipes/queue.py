@@ -11,17 +11,15 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Generic, Literal, TypeVar, cast, overload
 
-from flaredb._sync.database.database import Database
+from flaredb import Database
 from flaredb._sync.recipes.calls import DbOrView, Key, Txn, locate, transaction_of
 from flaredb._sync.recipes.database_claims import DatabaseClaims
 from flaredb._sync.recipes.database_jobs import DatabaseJobs
 from flaredb._sync.recipes.raw_jobs import RawJobs
 from flaredb._sync.recipes.tries_limit import TriesLimit
 from flaredb._sync.views.view import View
-from flaredb.client.core.limits import as_bytes
-from flaredb.client.core.tickets import BegunWork
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import BegunWork, as_bytes, now_s
+from flaredb.client.interface.plans import repeatable
 from flaredb.client.views.coding import Coding
 from flaredb.codecs import Codec, Name, codec_of
 from flaredb.errors import ClientError, CodecError

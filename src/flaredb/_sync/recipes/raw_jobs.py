@@ -6,11 +6,11 @@ import secrets
 import time
 from contextlib import suppress
 
-from flaredb._sync.raw.calls import SyncCalls
+from flaredb._sync.interface.clients import SyncCalls
 from flaredb._sync.recipes.calls import Alarm, occupy, seconds_until, vacate
 from flaredb._sync.recipes.tries_limit import TriesLimit
-from flaredb.client.core.errors import ClientError, partial_write
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import now_s, partial_write
+from flaredb.errors import ClientError
 from flaredb.recipes.claims import Claim
 from flaredb.recipes.threads import whole
 

@@ -6,7 +6,7 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
-from flaredb._sync.database.database import Database
+from flaredb import Database
 from flaredb._sync.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb._sync.recipes.lease import Lease
 from flaredb._sync.recipes.line import LineWait

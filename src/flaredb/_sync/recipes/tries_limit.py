@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.tickets import BegunWork
-from flaredb.client.core.txn.commit.outside_writes import repeatable
+from flaredb import Transaction
+from flaredb.client.interface import BegunWork
+from flaredb.client.interface.plans import repeatable
 from flaredb.recipes.job_states import versioned, without_version
 from flaredb.recipes.threads import Db
 

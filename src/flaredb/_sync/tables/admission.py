@@ -6,12 +6,12 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.errors import CodecError, IndexNotReadyError
+from flaredb._sync.interface.transactions import Transaction
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import zones_in
 from flaredb.client.tables.stored import Column, Definition, Field, Row, StoredIndex, span
+from flaredb.errors import CodecError, IndexNotReadyError
 
 COMPARED_ROWS_MAX = 10_000
 """A write reads at most so many other rows."""

@@ -9,14 +9,14 @@ from zlib import crc32
 
 import msgspec
 
+from flaredb._sync.interface.transactions import Snapshot
 from flaredb._sync.tables.source import Source
-from flaredb._sync.txn.transaction import Snapshot
-from flaredb.client.core.errors import CodecError, TableError
-from flaredb.client.core.limits import Timeout
+from flaredb.client.interface import Timeout
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.results import TableCheck
 from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
 from flaredb.client.tables.stored import Definition, Job, Layout, shown_key, span
+from flaredb.errors import CodecError, TableError
 from flaredb.tuples import unpack
 
 BUCKETS = 1 << 16

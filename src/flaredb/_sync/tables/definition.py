@@ -5,8 +5,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.errors import ConflictError, TableError
+from flaredb._sync.interface.transactions import Transaction
 from flaredb.client.tables.stored import (
     Definition,
     Job,
@@ -17,6 +16,7 @@ from flaredb.client.tables.stored import (
     span,
     version_of,
 )
+from flaredb.errors import ConflictError, TableError
 from flaredb.tuples import unpack
 
 

@@ -7,16 +7,17 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, TypeVar
 
+from flaredb._sync.interface.transactions import Transaction
 from flaredb._sync.tables.matches import Reader
 from flaredb._sync.tables.reads import BYTES_AT_ONCE, Query
 from flaredb._sync.tables.rows import Rows
 from flaredb._sync.tables.source import Source
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
-from flaredb.client.core.limits import Timeout, check_deleted_tuples, empty_bound
+from flaredb.client.interface import Timeout, empty_bound
 from flaredb.client.tables.bounds import Bounds, Selection, whole_bound
 from flaredb.client.tables.declaration import as_tuple
 from flaredb.client.tables.stored import span
+from flaredb.client.views.coding import check_deleted_tuples
+from flaredb.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
 from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")

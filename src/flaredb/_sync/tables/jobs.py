@@ -12,23 +12,14 @@ from typing import Any, Generic, TypeVar, cast
 import msgspec
 from msgspec.structs import replace
 
+from flaredb._sync.interface.calls import pause
+from flaredb._sync.interface.transactions import Snapshot, Transaction
 from flaredb._sync.tables.definition import lower_version, store_definition
 from flaredb._sync.tables.originals import originals_of, restore_rows
 from flaredb._sync.tables.rows import Rows
 from flaredb._sync.tables.source import Source
 from flaredb._sync.tables.trial import Purpose, Trial
-from flaredb._sync.txn.transaction import Snapshot, Transaction
-from flaredb.client.core.errors import (
-    CodecError,
-    KeyExistsError,
-    KeyTooLargeError,
-    TableError,
-    TransactionTooLargeError,
-    UniqueError,
-)
-from flaredb.client.core.limits import Timeout
-from flaredb.client.core.scan_spec import ScanSpec
-from flaredb.client.core.steps import Plan, Wait
+from flaredb.client.interface import ScanSpec, Timeout, client_of
 from flaredb.client.tables.contract import wider_fields
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.defaults import with_stored_defaults
@@ -38,7 +29,14 @@ from flaredb.client.tables.old_class import converted
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
 from flaredb.client.tables.stored import OWN_REWRITE, Definition, Job, Row, StoredIndex, shown_key, span, version_of
-from flaredb.client.views.joining import client_of
+from flaredb.errors import (
+    CodecError,
+    KeyExistsError,
+    KeyTooLargeError,
+    TableError,
+    TransactionTooLargeError,
+    UniqueError,
+)
 from flaredb.model.limits import MIB
 from flaredb.tuples import unpack
 
@@ -499,7 +497,7 @@ class Jobs(Generic[R]):
             if job.is_done:
                 return job
             if is_followed:
-                client_of(self._db)._run(_wait(FOLLOW_MS), LONG_CALL_S)
+                pause(self._db, FOLLOW_MS, LONG_CALL_S)
 
     def _next_rows(self, reader: Transaction | Snapshot, job: Job, limit: int) -> tuple[dict[bytes, bytes], bool]:
         """The stored rows of a batch by their keys, and whether more may follow."""
@@ -522,7 +520,3 @@ def _unchanged(record: Any) -> Any:
 
 def _is_unfinished(job: bytes | None) -> bool:
     return job is not None and not msgspec.json.decode(job, type=Job).is_done
-
-
-def _wait(ms: int) -> Plan[None]:
-    yield Wait(ms)

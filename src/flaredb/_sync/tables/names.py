@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 
 from flaredb._sync.tables.source import Source
-from flaredb.client.core.limits import Timeout, prefix_end
+from flaredb.client.interface import Timeout, prefix_end
 from flaredb.client.tables.stored import Layout, span
 from flaredb.model.keys import shared_bytes
 from flaredb.tuples import pack, unpack

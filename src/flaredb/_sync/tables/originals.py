@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
+from flaredb._sync.interface.transactions import Snapshot, Transaction
 from flaredb._sync.tables.definition import saved_too_late, store_definition
-from flaredb._sync.txn.transaction import Snapshot, Transaction
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import OWN_REWRITE, Job, Layout, StoredIndex, has_original, version_of
+from flaredb.errors import CodecError
 
 
 def originals_of(

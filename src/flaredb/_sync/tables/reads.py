@@ -9,21 +9,18 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any, Generic, Literal, Never, TypeVar, cast, overload
 
+from flaredb import Page
+from flaredb._sync.interface.transactions import Snapshot, Transaction
 from flaredb._sync.tables.matches import Matches, Reader, WrongGuessError
 from flaredb._sync.tables.source import Source
-from flaredb._sync.txn.transaction import Snapshot, Transaction
-from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import CodecError, RequestRefusedError
-from flaredb.client.core.limits import Timeout
-from flaredb.client.core.scan_spec import ScanSpec, check_flag, check_scan
-from flaredb.client.pages import Page, PageQuery
+from flaredb.client.interface import Deadline, PageQuery, ScanSpec, Timeout, check_flag, check_scan, client_of
+from flaredb.client.interface.plans import Merge, first_reads, together
 from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.entry_check import are_matches
-from flaredb.client.tables.merging import Merge, first_reads, together
 from flaredb.client.tables.stored import StoredIndex, span
-from flaredb.client.views.joining import client_of
+from flaredb.errors import CodecError, RequestRefusedError
 from flaredb.model.limits import MIB
 from flaredb.txn.listing import Listing
 

@@ -8,18 +8,11 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from flaredb._sync.interface.transactions import Transaction
 from flaredb._sync.tables.admission import Admission
 from flaredb._sync.tables.definition import store_definition
 from flaredb._sync.tables.trial import Purpose, require_trial
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.errors import (
-    CodecError,
-    IndexNotReadyError,
-    KeyExistsError,
-    NotSupportedError,
-    TableError,
-    TransactionError,
-)
+from flaredb.client.interface import client_of
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.filling import filled
@@ -37,7 +30,14 @@ from flaredb.client.tables.stored import (
     span,
     version_of,
 )
-from flaredb.client.views.joining import client_of
+from flaredb.errors import (
+    CodecError,
+    IndexNotReadyError,
+    KeyExistsError,
+    NotSupportedError,
+    TableError,
+    TransactionError,
+)
 
 R = TypeVar("R")
 

@@ -6,23 +6,23 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar, overload
 
+from flaredb._sync.interface.transactions import Snapshot, Transaction, UncheckedReads
 from flaredb._sync.tables.check import check_table
 from flaredb._sync.tables.jobs import BATCH_ROWS, BUILD_ROWS, Jobs
 from flaredb._sync.tables.reads import TableReads
 from flaredb._sync.tables.source import Source
 from flaredb._sync.tables.trial import check_upgrade, check_views
 from flaredb._sync.tables.writes import TableWrites, Ttl
-from flaredb._sync.txn.transaction import Snapshot, Transaction, UncheckedReads
 from flaredb._sync.views.transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb._sync.views.watch import TypedWatch
-from flaredb.client.core.limits import Timeout, as_bytes
-from flaredb.client.core.txn.commit.outside_writes import repeatable
+from flaredb.client.interface import Timeout, as_bytes, client_of
+from flaredb.client.interface.plans import repeatable
 from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
 from flaredb.client.views.coding import Coding
-from flaredb.client.views.joining import client_of, joined
+from flaredb.client.views.joining import joined
 from flaredb.codecs import Codec
 
 R = TypeVar("R")

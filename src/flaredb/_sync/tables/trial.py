@@ -11,19 +11,17 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
+from flaredb._sync.interface.transactions import Snapshot, Transaction, UncheckedReads
 from flaredb._sync.tables.names import find_tables
 from flaredb._sync.tables.source import Source
-from flaredb._sync.txn.transaction import Snapshot, Transaction, UncheckedReads
-from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import ClientError, CodecError, KeyTooLargeError, TableError, shown
-from flaredb.client.core.limits import Timeout, check_key
+from flaredb.client.interface import Deadline, Timeout, check_key, client_of, shown
 from flaredb.client.tables.contract import Redefinition
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import suggestion
 from flaredb.client.tables.results import TableCheck
 from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
 from flaredb.client.tables.stored import Definition, Row, StoredIndex, span
-from flaredb.client.views.joining import client_of
+from flaredb.errors import ClientError, CodecError, KeyTooLargeError, TableError
 
 BUCKETS = 1024
 

@@ -11,17 +11,17 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from flaredb._sync.interface.transactions import Transaction
 from flaredb._sync.tables.deletes import RangeDeletes
 from flaredb._sync.tables.matches import Reader
 from flaredb._sync.tables.reads import Index, OnInvalid, Query
 from flaredb._sync.tables.rows import Rows
 from flaredb._sync.tables.source import Source
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.errors import KeyExistsError, TableError, TransactionTooLargeError, UniqueError
-from flaredb.client.core.limits import Timeout
+from flaredb.client.interface import Timeout
 from flaredb.client.tables.bounds import PREFIXES_MAX, Selection
 from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.stored import Row, shown_key, span
+from flaredb.errors import KeyExistsError, TableError, TransactionTooLargeError, UniqueError
 from flaredb.model.limits import MIB
 from flaredb.values.formats import to_builtin
 from flaredb.values.models import is_model, model_of

@@ -9,17 +9,16 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from flaredb._sync.interface.transactions import Transaction
 from flaredb._sync.tables.deletes import DELETED_AT_ONCE, Deletion
 from flaredb._sync.tables.reads import TableReads
 from flaredb._sync.tables.rows import Rows
 from flaredb._sync.tables.trial import Purpose
 from flaredb._sync.tables.updates import IndexWrites, RangeUpdates
-from flaredb._sync.txn.transaction import Transaction
-from flaredb.client.core.limits import Timeout, check_exact_ttl
-from flaredb.client.core.txn.state.write_buffer import WriteBuffer
+from flaredb.client.interface import Timeout, check_exact_ttl, client_of
+from flaredb.client.interface.plans import WriteBuffer
 from flaredb.client.tables.new_rows import guess_new
 from flaredb.client.tables.stored import Room, Row
-from flaredb.client.views.joining import client_of
 from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")

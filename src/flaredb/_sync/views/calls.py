@@ -10,31 +10,27 @@ from functools import partial
 from itertools import count, starmap, tee
 from typing import Any, Literal, TypeVar, Unpack, overload
 
-from flaredb._sync.calls.paging import read_page
-from flaredb.client.calls.usage import checked_pairs, refuses_lone_bound
-from flaredb.client.core.deadlines import Deadline
-from flaredb.client.core.errors import (
-    ConflictError,
-    DeadlockError,
-    RequestRefusedError,
-    TimeoutError,
-    ValueTooLargeError,
-    shown,
-)
-from flaredb.client.core.limits import (
+from flaredb import Page, SwapResult
+from flaredb._sync.interface.calls import read_page
+from flaredb.client.interface import (
+    REQUIRED,
+    Deadline,
     Timeout,
     check_deleted_range,
-    check_deleted_tuples,
     check_exact_ttl,
     check_number,
+    checked_pairs,
+    client_of,
     in_seconds,
+    now_ms,
+    now_s,
+    or_default,
+    refuses_lone_bound,
+    shown,
 )
-from flaredb.client.core.results import REQUIRED, SwapResult, or_default
-from flaredb.client.pages import Page
-from flaredb.client.runtime.clock import now_ms, now_s
-from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, given
+from flaredb.client.views.coding import STORED_NONE, Coding, RawOptions, TypedSwapResult, check_deleted_tuples, given
 from flaredb.client.views.dict_syntax import TypedDictReads, TypedDictWrites
-from flaredb.client.views.joining import client_of
+from flaredb.errors import ConflictError, DeadlockError, RequestRefusedError, TimeoutError, ValueTooLargeError
 from flaredb.model.errors import TIMEOUT_SENTENCE
 from flaredb.tuples import unpack
 

@@ -7,19 +7,23 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from flaredb._sync.views.calls import Ttl, TypedReads, TypedWrites
-from flaredb.client.calls.usage import refuses_lone_bound
+from flaredb.client.interface import refuses_lone_bound
 from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
-    from flaredb._sync.txn.transaction import Snapshot, Transaction, UncheckedReads
-    from flaredb.client.txn.call_order import SyncCallOrder
-    from flaredb.client.txn.participation import Participation
+    from flaredb._sync.interface.transactions import (
+        Participation,
+        Snapshot,
+        SyncCallOrder,
+        Transaction,
+        UncheckedReads,
+    )
 else:
     [Snapshot, Transaction, UncheckedReads] = lazy_types(
-        "flaredb._sync.txn.transaction", "Snapshot", "Transaction", "UncheckedReads"
+        "flaredb._sync.interface.transactions", "Snapshot", "Transaction", "UncheckedReads"
     )
-    [SyncCallOrder] = lazy_types("flaredb.client.txn.call_order", "SyncCallOrder")
-    [Participation] = lazy_types("flaredb.client.txn.participation", "Participation")
+    [SyncCallOrder] = lazy_types("flaredb._sync.interface.transactions", "SyncCallOrder")
+    [Participation] = lazy_types("flaredb._sync.interface.transactions", "Participation")
 
 K = TypeVar("K")
 V = TypeVar("V")

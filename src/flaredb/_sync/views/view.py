@@ -8,30 +8,29 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
+from flaredb import RangeChecksum, RangeSize
 from flaredb._sync.views.calls import TypedReads, TypedWrites
 from flaredb._sync.views.transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb._sync.views.watch import TypedWatch
-from flaredb.client.calls.usage import refuses_lone_bound
-from flaredb.client.core.limits import Buffer, Timeout
-from flaredb.client.core.results import RangeChecksum, RangeSize
+from flaredb.client.interface import Buffer, Timeout, client_of, refuses_lone_bound
 from flaredb.client.views.coding import Coding
-from flaredb.client.views.joining import client_of, joined
+from flaredb.client.views.joining import joined
 from flaredb.codecs import Codec, Name
 from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
+    from flaredb._sync.interface.transactions import Snapshot, Transaction, UncheckedReads
     from flaredb._sync.tables.table import Table
-    from flaredb._sync.txn.transaction import Snapshot, Transaction, UncheckedReads
-    from flaredb.client.database.isolation import Isolation
+    from flaredb.client.interface import Isolation
     from flaredb.client.tables.declaration import Indexes
     from flaredb.client.tables.versions import Upgrades
 else:
-    [Isolation] = lazy_types("flaredb.client.database.isolation", "Isolation")
+    [Isolation] = lazy_types("flaredb.client.interface", "Isolation")
     [Table] = lazy_types("flaredb._sync.tables.table", "Table")
     [Indexes] = lazy_types("flaredb.client.tables.declaration", "Indexes")
     [Upgrades] = lazy_types("flaredb.client.tables.versions", "Upgrades")
     [Snapshot, Transaction, UncheckedReads] = lazy_types(
-        "flaredb._sync.txn.transaction", "Snapshot", "Transaction", "UncheckedReads"
+        "flaredb._sync.interface.transactions", "Snapshot", "Transaction", "UncheckedReads"
     )
 
 K = TypeVar("K")
@@ -189,7 +188,7 @@ class View(TypedWrites[K, V]):
 
         Errors: ValueError if that belongs to another database.
         """
-        from flaredb._sync.txn.transaction import Snapshot, Transaction, UncheckedReads
+        from flaredb._sync.interface.transactions import Snapshot, Transaction, UncheckedReads
 
         found = joined(self._database("transactions"), txn, (Transaction, Snapshot, UncheckedReads))
         if isinstance(found, UncheckedReads):

@@ -9,10 +9,10 @@ from flaredb.support.lazy_types import lazy_types
 if TYPE_CHECKING:
     # Programs that store bytes start without this code.
     from flaredb._sync.views.view import View
-    from flaredb.client.core.limits import Buffer
+    from flaredb.client.interface import Buffer
     from flaredb.codecs import Codec, Name
 else:
-    [Buffer] = lazy_types("flaredb.client.core.limits", "Buffer")
+    [Buffer] = lazy_types("flaredb.client.interface", "Buffer")
     [View] = lazy_types("flaredb._sync.views.view", "View")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 

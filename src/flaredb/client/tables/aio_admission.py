@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 
-from flaredb.client.core.errors import CodecError, IndexNotReadyError
+from flaredb.client.interface.aio_transactions import Transaction
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import zones_in
 from flaredb.client.tables.stored import Column, Definition, Field, Row, StoredIndex, span
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.errors import CodecError, IndexNotReadyError
 
 COMPARED_ROWS_MAX = 10_000
 """A write reads at most so many other rows."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import ConflictError, TableError
+from flaredb.client.interface.aio_transactions import Transaction
 from flaredb.client.tables.stored import (
     Definition,
     Job,
@@ -16,7 +16,7 @@ from flaredb.client.tables.stored import (
     span,
     version_of,
 )
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.errors import ConflictError, TableError
 from flaredb.tuples import unpack
 
 

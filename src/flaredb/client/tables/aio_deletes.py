@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, TypeVar
 
-from flaredb.client.core.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
-from flaredb.client.core.limits import Timeout, check_deleted_tuples, empty_bound
+from flaredb.client.interface import Timeout, empty_bound
+from flaredb.client.interface.aio_transactions import Transaction
 from flaredb.client.tables.aio_matches import Reader
 from flaredb.client.tables.aio_reads import BYTES_AT_ONCE, Query
 from flaredb.client.tables.aio_rows import Rows
@@ -16,7 +16,8 @@ from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import Bounds, Selection, whole_bound
 from flaredb.client.tables.declaration import as_tuple
 from flaredb.client.tables.stored import span
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.client.views.coding import check_deleted_tuples
+from flaredb.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
 from flaredb.txn.clauses import WRITTEN_ROWS_MAX
 
 R = TypeVar("R")

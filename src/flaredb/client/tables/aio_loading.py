@@ -7,15 +7,14 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import Any, Generic, TypeVar
 
-from flaredb.client.core.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
-from flaredb.client.core.limits import Timeout, check_exact_ttl
+from flaredb.client.interface import Timeout, check_exact_ttl, client_of
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.aio_writes import TableWrites, Ttl
 from flaredb.client.tables.pipeline import Spool
 from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.source_records import SourceError, SourceRecords, SourceRow, items_of, place
-from flaredb.client.views.joining import client_of
+from flaredb.errors import CodecError, LimitError, TransactionTooLargeError, UniqueError
 from flaredb.model.limits import MIB
 
 R = TypeVar("R")

@@ -5,17 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from flaredb.client.core.limits import Timeout, check_range
-from flaredb.client.core.results import Row
-from flaredb.client.core.scan_spec import check_flag
-from flaredb.client.core.txn.reads.lists import FirstEntries
-from flaredb.client.tables import first_entries
+from flaredb.client.interface import Row, Timeout, check_flag, check_range
+from flaredb.client.interface.aio_transactions import Snapshot, Transaction, UncheckedReads
+from flaredb.client.interface.plans import FirstEntries, Merge, first_entries
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.entry_check import entries_of, have_entries
-from flaredb.client.tables.merging import Merge
 from flaredb.client.tables.stored import StoredIndex
-from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.txn.listing import Listing
 
 Reader = Transaction | Snapshot | UncheckedReads

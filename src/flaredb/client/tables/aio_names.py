@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
-from flaredb.client.core.limits import Timeout, prefix_end
+from flaredb.client.interface import Timeout, prefix_end
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.stored import Layout, span
 from flaredb.model.keys import shared_bytes

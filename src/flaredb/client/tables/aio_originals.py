@@ -9,10 +9,10 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError
+from flaredb.client.interface.aio_transactions import Snapshot, Transaction
 from flaredb.client.tables.aio_definition import saved_too_late, store_definition
 from flaredb.client.tables.stored import OWN_REWRITE, Job, Layout, StoredIndex, has_original, version_of
-from flaredb.client.txn.aio_transaction import Snapshot, Transaction
+from flaredb.errors import CodecError
 
 
 async def originals_of(

@@ -8,14 +8,8 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from flaredb.client.core.errors import (
-    CodecError,
-    IndexNotReadyError,
-    KeyExistsError,
-    NotSupportedError,
-    TableError,
-    TransactionError,
-)
+from flaredb.client.interface import client_of
+from flaredb.client.interface.aio_transactions import Transaction
 from flaredb.client.tables.aio_admission import Admission
 from flaredb.client.tables.aio_definition import store_definition
 from flaredb.client.tables.aio_trial import Purpose, require_trial
@@ -36,8 +30,14 @@ from flaredb.client.tables.stored import (
     span,
     version_of,
 )
-from flaredb.client.txn.aio_transaction import Transaction
-from flaredb.client.views.joining import client_of
+from flaredb.errors import (
+    CodecError,
+    IndexNotReadyError,
+    KeyExistsError,
+    NotSupportedError,
+    TableError,
+    TransactionError,
+)
 
 R = TypeVar("R")
 

@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar, overload
 
-from flaredb.client.core.limits import Timeout, as_bytes
-from flaredb.client.core.txn.commit.outside_writes import repeatable
+from flaredb.client.interface import Timeout, as_bytes, client_of
+from flaredb.client.interface.aio_transactions import Snapshot, Transaction, UncheckedReads
+from flaredb.client.interface.plans import repeatable
 from flaredb.client.tables.aio_check import check_table
 from flaredb.client.tables.aio_jobs import BATCH_ROWS, BUILD_ROWS, Jobs
 from flaredb.client.tables.aio_reads import TableReads
@@ -18,11 +19,10 @@ from flaredb.client.tables.bounds import Bounds
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import record_type
 from flaredb.client.tables.results import Progress, TableCheck
-from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
-from flaredb.client.views.joining import client_of, joined
+from flaredb.client.views.joining import joined
 from flaredb.codecs import Codec
 
 R = TypeVar("R")

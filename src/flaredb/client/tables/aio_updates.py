@@ -11,8 +11,8 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from flaredb.client.core.errors import KeyExistsError, TableError, TransactionTooLargeError, UniqueError
-from flaredb.client.core.limits import Timeout
+from flaredb.client.interface import Timeout
+from flaredb.client.interface.aio_transactions import Transaction
 from flaredb.client.tables.aio_deletes import RangeDeletes
 from flaredb.client.tables.aio_matches import Reader
 from flaredb.client.tables.aio_reads import Index, OnInvalid, Query
@@ -21,7 +21,7 @@ from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import PREFIXES_MAX, Selection
 from flaredb.client.tables.results import noting_stop
 from flaredb.client.tables.stored import Row, shown_key, span
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.errors import KeyExistsError, TableError, TransactionTooLargeError, UniqueError
 from flaredb.model.limits import MIB
 from flaredb.values.formats import to_builtin
 from flaredb.values.models import is_model, model_of

@@ -10,7 +10,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any
 
-from flaredb.client.core.limits import prefix_end
+from flaredb.client.interface import prefix_end
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.stored import JSON, Column, span
 from flaredb.tuples import pack, pack_part, unpack_leading

@@ -13,7 +13,6 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, IndexNotReadyError, TableError
 from flaredb.client.tables.contract import changed_types, contradictions, former_names, misread_fields, misspelled
 from flaredb.client.tables.defaults import carried, constant_default, declared_defaults, is_stored, superseded
 from flaredb.client.tables.encodings import misread_paths, misread_value
@@ -45,6 +44,7 @@ from flaredb.client.tables.stored import (
     version_of,
 )
 from flaredb.client.tables.versions import Upgrades, Versions
+from flaredb.errors import CodecError, IndexNotReadyError, TableError
 from flaredb.tuples import Key, pack, pack_part
 from flaredb.values.models import is_model
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import msgspec
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.stored import Column, Layout, StoredIndex
+from flaredb.errors import CodecError
 from flaredb.tuples import pack_part
 
 

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import Row
+from flaredb.errors import CodecError
 from flaredb.values.comparing import field_names
 from flaredb.values.models import is_model
 

@@ -8,12 +8,12 @@ from typing import Any, NamedTuple, cast
 
 from msgspec import inspect
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.defaults import _differ, _own_defaults, is_stored
 from flaredb.client.tables.fields import other_names
 from flaredb.client.tables.filling import is_tag, steps_of
 from flaredb.client.tables.records import _SAMPLES, RecordType, _alternatives, record_type, suggestion
 from flaredb.client.tables.stored import JSON, Column, Defaults, Definition, Row, Step, StoredIndex, flattened
+from flaredb.errors import CodecError
 from flaredb.values.aliases import unwrapped
 from flaredb.values.models import is_model, model_of
 

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
-from flaredb.client.core.errors import CodecError, TransactionTooLargeError
-from flaredb.client.core.txn.guesses import Guess
-from flaredb.client.core.txn.state.read_view import Changes
+from flaredb.client.interface.plans import Guess
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.nested import unindexed_defaults
 from flaredb.client.tables.stored import Room, Row, defaults_of, encode_row
+from flaredb.errors import CodecError, TransactionTooLargeError
 
 
 def guess_new(
-    declared: Declaration[Any], given: dict[bytes, Row], pairs: Changes, ttl: Any, room: Room
+    declared: Declaration[Any], given: dict[bytes, Row], pairs: Mapping[bytes, bytes | None], ttl: Any, room: Room
 ) -> Guess | None:
     """The write that is right if the table has the assumed definition, and lacks these rows and their unique values.
 

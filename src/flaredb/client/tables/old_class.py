@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.stored import Row
-from flaredb.client.unknown_fields import has_more
+from flaredb.client.views.unknown_fields import has_more
+from flaredb.errors import CodecError
 
 NEW_WAY = (
     "declare version=2 and an upgrade in db.table() instead of rewrite(old=); that upgrade also gets the rows that the "

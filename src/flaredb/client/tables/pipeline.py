@@ -13,9 +13,10 @@ from contextlib import contextmanager, suppress
 from tempfile import SpooledTemporaryFile
 from typing import Any, NamedTuple
 
-from flaredb.client.core.errors import CodecError, LimitError
-from flaredb.client.core.limits import ClientOptions, check_pair
+from flaredb import ClientOptions
+from flaredb.client.interface import check_pair
 from flaredb.client.tables.stored import Layout, Room, Row, StoredIndex
+from flaredb.errors import CodecError, LimitError
 from flaredb.model.limits import MIB
 
 BYTES_IN_MEMORY = 4 * MIB

@@ -13,10 +13,10 @@ from uuid import UUID
 import msgspec
 from msgspec import NODEFAULT, UNSET, inspect
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.filling import filled
 from flaredb.client.tables.stored import TYPES, Column, Defaults, Field, Row
-from flaredb.client.unknown_fields import differ, keeping_unknown
+from flaredb.client.views.unknown_fields import differ, keeping_unknown
+from flaredb.errors import CodecError
 from flaredb.support.numpy_scalars import python_scalar
 from flaredb.tuples import pack
 from flaredb.values.changes import changes

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from flaredb.client.core.errors import ClientError
+from flaredb.errors import ClientError
 
 
 @dataclass(frozen=True)

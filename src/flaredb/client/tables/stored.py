@@ -17,8 +17,8 @@ import msgspec
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
-from flaredb.client.core.errors import CodecError, TableError, TransactionTooLargeError, UniqueError
-from flaredb.client.core.txn.state.write_buffer import PAIR_OVERHEAD_BYTES
+from flaredb.client.interface.plans import PAIR_OVERHEAD_BYTES
+from flaredb.errors import CodecError, TableError, TransactionTooLargeError, UniqueError
 from flaredb.model.table_keys import COMPLEMENT
 from flaredb.model.table_keys import shown_key as shown_key
 from flaredb.model.table_keys import values_of as values_of

@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 from msgspec import UNSET
 
-from flaredb.client.core.errors import IndexNotReadyError, TableError
 from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_trial import Purpose
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.stored import JSON, Column, Definition, Field, Layout, Row, described, values_of, version_of
+from flaredb.errors import IndexNotReadyError, TableError
 from flaredb.tuples import Key, unpack
 
 _PLACE = re.compile(

@@ -6,20 +6,24 @@ from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from flaredb.client.calls.usage import refuses_lone_bound
+from flaredb.client.interface import refuses_lone_bound
 from flaredb.client.views.aio_calls import Ttl, TypedReads, TypedWrites
 from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
-    from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
-    from flaredb.client.txn.call_order import AsyncCallOrder
-    from flaredb.client.txn.participation import Participation
+    from flaredb.client.interface.aio_transactions import (
+        AsyncCallOrder,
+        Participation,
+        Snapshot,
+        Transaction,
+        UncheckedReads,
+    )
 else:
     [Snapshot, Transaction, UncheckedReads] = lazy_types(
-        "flaredb.client.txn.aio_transaction", "Snapshot", "Transaction", "UncheckedReads"
+        "flaredb.client.interface.aio_transactions", "Snapshot", "Transaction", "UncheckedReads"
     )
-    [AsyncCallOrder] = lazy_types("flaredb.client.txn.call_order", "AsyncCallOrder")
-    [Participation] = lazy_types("flaredb.client.txn.participation", "Participation")
+    [AsyncCallOrder] = lazy_types("flaredb.client.interface.aio_transactions", "AsyncCallOrder")
+    [Participation] = lazy_types("flaredb.client.interface.aio_transactions", "Participation")
 
 K = TypeVar("K")
 V = TypeVar("V")

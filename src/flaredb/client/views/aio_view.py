@@ -8,30 +8,29 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, overload
 
-from flaredb.client.calls.usage import refuses_lone_bound
-from flaredb.client.core.limits import Buffer, Timeout
-from flaredb.client.core.results import RangeChecksum, RangeSize
+from flaredb import RangeChecksum, RangeSize
+from flaredb.client.interface import Buffer, Timeout, client_of, refuses_lone_bound
 from flaredb.client.views.aio_calls import TypedReads, TypedWrites
 from flaredb.client.views.aio_transaction import TypedSnapshot, TypedTransaction, TypedUnchecked
 from flaredb.client.views.aio_watch import TypedWatch
 from flaredb.client.views.coding import Coding
-from flaredb.client.views.joining import client_of, joined
+from flaredb.client.views.joining import joined
 from flaredb.codecs import Codec, Name
 from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
-    from flaredb.client.database.isolation import Isolation
+    from flaredb.client.interface import Isolation
+    from flaredb.client.interface.aio_transactions import Snapshot, Transaction, UncheckedReads
     from flaredb.client.tables.aio_table import Table
     from flaredb.client.tables.declaration import Indexes
     from flaredb.client.tables.versions import Upgrades
-    from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
 else:
-    [Isolation] = lazy_types("flaredb.client.database.isolation", "Isolation")
+    [Isolation] = lazy_types("flaredb.client.interface", "Isolation")
     [Table] = lazy_types("flaredb.client.tables.aio_table", "Table")
     [Indexes] = lazy_types("flaredb.client.tables.declaration", "Indexes")
     [Upgrades] = lazy_types("flaredb.client.tables.versions", "Upgrades")
     [Snapshot, Transaction, UncheckedReads] = lazy_types(
-        "flaredb.client.txn.aio_transaction", "Snapshot", "Transaction", "UncheckedReads"
+        "flaredb.client.interface.aio_transactions", "Snapshot", "Transaction", "UncheckedReads"
     )
 
 K = TypeVar("K")
@@ -191,7 +190,7 @@ class View(TypedWrites[K, V]):
 
         Errors: ValueError if that belongs to another database.
         """
-        from flaredb.client.txn.aio_transaction import Snapshot, Transaction, UncheckedReads
+        from flaredb.client.interface.aio_transactions import Snapshot, Transaction, UncheckedReads
 
         found = joined(self._database("transactions"), txn, (Transaction, Snapshot, UncheckedReads))
         if isinstance(found, UncheckedReads):

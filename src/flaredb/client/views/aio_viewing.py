@@ -8,11 +8,11 @@ from flaredb.support.lazy_types import lazy_types
 
 if TYPE_CHECKING:
     # Programs that store bytes start without this code.
-    from flaredb.client.core.limits import Buffer
+    from flaredb.client.interface import Buffer
     from flaredb.client.views.aio_view import View
     from flaredb.codecs import Codec, Name
 else:
-    [Buffer] = lazy_types("flaredb.client.core.limits", "Buffer")
+    [Buffer] = lazy_types("flaredb.client.interface", "Buffer")
     [View] = lazy_types("flaredb.client.views.aio_view", "View")
     [Codec, Name] = lazy_types("flaredb.codecs", "Codec", "Name")
 

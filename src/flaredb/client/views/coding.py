@@ -6,20 +6,32 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import takewhile
+from operator import eq
 from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
-from flaredb.client.core.errors import CodecError, shown
-from flaredb.client.core.limits import Buffer, Timeout, as_bytes, overlap, prefix_end
-from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.state.adds import Summing, cannot_add, decimal_sum
+from flaredb.client.interface import (
+    Buffer,
+    Plan,
+    Summing,
+    Timeout,
+    as_bytes,
+    cannot_add,
+    decimal_sum,
+    empty_bound,
+    overlap,
+    prefix_end,
+    shown,
+)
 from flaredb.codecs import Codec, Name, codec_of
+from flaredb.errors import CodecError
 from flaredb.model.modify import INTEGER_MAX, Action
 from flaredb.tuples import pack
 from flaredb.values.checks import Checked
 from flaredb.values.errors import ChangedError
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.operations import TxnOperations
+    from flaredb.client.interface.plans import TxnOperations
 
 V = TypeVar("V")
 K = TypeVar("K")
@@ -128,7 +140,7 @@ class Coding(Generic[K, V]):
         data = self.encoded(name, value)
         if before is None or as_read is None or as_read == before:
             return data
-        from flaredb.client.unknown_fields import encoded_with_unknown  # here, because few programs need it
+        from flaredb.client.views.unknown_fields import encoded_with_unknown  # here, because few programs need it
 
         try:
             return encoded_with_unknown(before, as_read, data, self.codec.decode_value, "the codec's class")
@@ -265,3 +277,16 @@ def _codec_error(text: str, name: bytes, data: bytes) -> CodecError:
     error = CodecError(text, key=name)
     error.data = data
     return error
+
+
+def check_deleted_tuples(prefix: tuple[Any, ...], start: tuple[Any, ...] | None, end: tuple[Any, ...] | None) -> None:
+    """Errors: ValueError if a bound is empty, or so is its first value that the prefix or the other bound lacks."""
+    for name, bound, other in (("start", start, end), ("end", end, start)):
+        if bound is not None:
+            shared = max(
+                len(list(takewhile(bool, map(eq, bound, each, strict=False)))) for each in (prefix, other or ())
+            )
+            if not bound or any(
+                value is None or (isinstance(value, str | bytes) and not value) for value in bound[shared : shared + 1]
+            ):
+                raise empty_bound(name)

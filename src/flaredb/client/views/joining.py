@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-
-def client_of(calls: Any) -> Any:
-    """The client that runs the plans of a client, database, transaction or snapshot."""
-    return getattr(calls, "_client", calls)
+from flaredb.client.interface import client_of
 
 
 def joined(db: Any, txn: Any, kinds: tuple[type, ...]) -> Any:

@@ -6,7 +6,7 @@ from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
 from contextlib import suppress
 from typing import Any, TypeVar, cast
 
-from flaredb.client.core.results import REQUIRED
+from flaredb.client.interface import REQUIRED
 
 K = TypeVar("K")
 V = TypeVar("V")

@@ -6,11 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, cast
 
-from flaredb.client.core.limits import as_bytes
-from flaredb.client.core.results import SwapResult
-from flaredb.client.database.aio_database import Database
-from flaredb.client.runtime.clock import now_s
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb import SwapResult
+from flaredb.aio import Database, Transaction
+from flaredb.client.interface import as_bytes, now_s
 from flaredb.client.views.aio_transaction import TypedTransaction
 from flaredb.client.views.aio_view import View
 from flaredb.client.views.joining import joined
@@ -18,7 +16,7 @@ from flaredb.errors import NotSupportedError, WatchLostError, WrongLoopError
 from flaredb.recipes.aio.tasks import Db, Event, check_client, is_set_within
 
 if TYPE_CHECKING:
-    from flaredb.client.core.txn.events import CommitEvent
+    from flaredb.client.interface.plans import CommitEvent
 
 Txn = Transaction | TypedTransaction[Any, Any]
 DbOrView = Db | View[Any, Any]

@@ -5,22 +5,15 @@ from __future__ import annotations
 import contextlib
 import random
 import secrets
-from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
 from msgspec import msgpack
 
-from flaredb.client.core.limits import prefix_end
-from flaredb.client.core.scan_spec import KEYS_ONLY, ScanSpec
-from flaredb.client.core.steps import Plan
-from flaredb.client.core.txn.commit.outside_writes import check_write
-from flaredb.client.core.txn.guesses import Guess
-from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.single_calls import once, take_first
-from flaredb.client.database.aio_database import Database
-from flaredb.client.runtime.clock import now_s
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.aio import Database, Transaction
+from flaredb.client.interface import Plan, ScanSpec, now_s, prefix_end
+from flaredb.client.interface.aio_clients import check_write, read_once, take_first
+from flaredb.client.interface.plans import KEYS_ONLY, Guess, TxnOperations
 from flaredb.errors import ClientError, ConflictError, LockTimeoutError, TransactionError
 from flaredb.recipes.aio.calls import Alarm, seconds_until
 from flaredb.recipes.aio.database_jobs import CLAIMED_MAX, DatabaseJobs
@@ -165,7 +158,7 @@ class DatabaseClaims(DatabaseJobs):
 
     async def claim(self, claims: list[Claim], due_s: float | None) -> float:
         """Wait until a job is claimed and added to ``claims``, or until ``due_s``. Returns when it last woke up."""
-        check_write(self._db._client._core)
+        check_write(self._db)
         awake_s, search = now_s(), _Search(self._position)
         alarm = Alarm(self._db, self._due, prefix_end(self._due))
         search.is_idle, self._has_waited = self._has_waited and seconds_until(due_s, 1) > 0, False
@@ -219,7 +212,7 @@ class DatabaseClaims(DatabaseJobs):
         while True:
             is_sweep = search.start is None and now_s() >= self._sweep_s
             start = search.start or (self._known_head if search.is_idle and now_s() < self._head_s else None)
-            poll = await self._read(partial(self._look, start=start, looks_ahead=looks_ahead))
+            poll = await read_once(self._db, partial(self._look, start=start, looks_ahead=looks_ahead))
             search.ts, search.seen_s, search.ahead, search.end = poll.ts, now_s(), set(poll.ahead), poll.end
             head, due = poll.head, poll.due
             checks = looks_ahead or 0 < self._sweep_s <= now_s()
@@ -240,10 +233,6 @@ class DatabaseClaims(DatabaseJobs):
                 self._misses, self._polls_left = 0, 1  # an empty queue says nothing of the store's choice
                 return False
             search.start = due[-1] + b"\x00"
-
-    async def _read[T](self, call: Callable[[TxnOperations], Plan[T]]) -> T:
-        """Make reads at one timestamp. As one plan, they cost a synchronous caller only one change of thread."""
-        return await self._db._run(once(self._db._operations.core(), call, None), None)
 
     def _look(self, txn: TxnOperations, start: bytes | None, looks_ahead: bool) -> Plan[_Poll]:
         ts, head = (yield from txn.begin()), None
@@ -295,11 +284,11 @@ class DatabaseClaims(DatabaseJobs):
                     return job_id, data
             return None
 
-        result = await self._db._run(take_first(self._db._operations.core(), make, None), None)
+        result = await take_first(self._db, make)
         if result:
             entry, data = msgpack.decode(result)
             self._position, job_id = entry.removeprefix(self._due), entry[len(self._due) + ID_AT :]
-        elif result is not None and (found := await self._read(find)) is not None:
+        elif result is not None and (found := await read_once(self._db, find)) is not None:
             job_id, data = found
         else:
             return
@@ -309,7 +298,7 @@ class DatabaseClaims(DatabaseJobs):
         """Claim the next job of the last run. If another worker has got there, the run is left to that one."""
         with contextlib.suppress(IndexError, ConflictError, LockTimeoutError):
             if now_s() < self._sweep_s:
-                offer = await self._read(partial(self._read_offer, place=self._run.pop()))
+                offer = await read_once(self._db, partial(self._read_offer, place=self._run.pop()))
                 if await whole(self._take(claims, offer)):
                     return True
         self._run = []
@@ -325,7 +314,9 @@ class DatabaseClaims(DatabaseJobs):
         while offer is not None or poll.untried:
             try:
                 if offer is None:
-                    offer = await self._read(partial(self._read_offer, place=self._pick(poll.untried, is_sweep)))
+                    offer = await read_once(
+                        self._db, partial(self._read_offer, place=self._pick(poll.untried, is_sweep))
+                    )
                 if await whole(self._take(claims, offer)):
                     return True
             except ConflictError, LockTimeoutError:

@@ -6,8 +6,9 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
-from flaredb.client.database.aio_database import Database
-from flaredb.client.runtime.clock import now_s
+from flaredb.aio import Database
+from flaredb.client.interface import now_s
+from flaredb.client.interface.aio_clients import timestamp_or_clock
 from flaredb.model.notation import readable_key
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
@@ -16,7 +17,7 @@ from flaredb.recipes.aio.line import LineWait
 from flaredb.recipes.aio.tasks import Event, caller_id, is_set_within, whole
 from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.errors import LeaseLostError
-from flaredb.recipes.tokens import least_raw_token
+from flaredb.recipes.tokens import RAW_WAIT_MS, least_token_at
 
 
 class Lock:
@@ -121,7 +122,7 @@ class Lock:
         if isinstance(db, Database):
             taken, token = await Lease.take_any(db, [lease], line, counter)
             return token if taken else None
-        least = await db._run(least_raw_token(db._core))
+        least = least_token_at(await timestamp_or_clock(db, RAW_WAIT_MS))
         if not await lease.take():
             return None
         token = await db.increment(counter, idempotent=True)

@@ -14,9 +14,9 @@ import secrets
 import time
 from contextlib import suppress
 
-from flaredb.client.core.errors import ClientError, partial_write
-from flaredb.client.raw.aio_calls import AsyncCalls
-from flaredb.client.runtime.clock import now_s
+from flaredb.client.interface import now_s, partial_write
+from flaredb.client.interface.aio_clients import AsyncCalls
+from flaredb.errors import ClientError
 from flaredb.recipes.aio.calls import Alarm, occupy, seconds_until, vacate
 from flaredb.recipes.aio.tasks import whole
 from flaredb.recipes.aio.tries_limit import TriesLimit

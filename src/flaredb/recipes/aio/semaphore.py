@@ -6,7 +6,7 @@ import os
 from datetime import timedelta
 from types import TracebackType
 
-from flaredb.client.database.aio_database import Database
+from flaredb.aio import Database
 from flaredb.recipes.acquisition import LineKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease

@@ -8,8 +8,8 @@ from asyncio import Event as Event
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from flaredb.client.database.aio_database import Database
-from flaredb.client.raw.aio_calls import AsyncCalls
+from flaredb.aio import Database
+from flaredb.client.interface.aio_clients import AsyncCalls
 
 Db = Database | AsyncCalls
 

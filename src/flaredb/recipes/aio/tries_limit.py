@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from flaredb.client.core.tickets import BegunWork
-from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.txn.aio_transaction import Transaction
+from flaredb.aio import Transaction
+from flaredb.client.interface import BegunWork
+from flaredb.client.interface.plans import repeatable
 from flaredb.recipes.aio.tasks import Db
 from flaredb.recipes.job_states import versioned, without_version
 

@@ -12,12 +12,12 @@ from typing import Any, BinaryIO
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.arrow.columns import origin_of
 from flaredb.client.tables.arrow.folders import Part, own_partition, parts_of
 from flaredb.client.tables.arrow.values import UNNAMED_LEVEL, columns_of, rows_per_slice
 from flaredb.client.tables.exact_values import Unreadable
 from flaredb.client.tables.pipeline import Batch
+from flaredb.errors import CodecError
 
 NOT_FOR_A_FILE = "gives no column to a single file: if it is a partition, name the folder instead"
 LOST_INDEX = Unreadable("pandas has kept this index only in the metadata: call reset_index() on the frame")

@@ -9,9 +9,9 @@ from typing import Any
 
 import pyarrow as pa
 
-from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.arrow.columns import family_of, field_of
 from flaredb.client.tables.exact_values import JsonText, NarrowFloat, TextColumn, Unreadable, kind_of
+from flaredb.errors import CodecError
 from flaredb.model.limits import MIB
 
 ERRORS = (ValueError, OverflowError, KeyError, TypeError, pa.ArrowNotImplementedError)

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from flaredb.client.core.errors import CodecError
+from flaredb.errors import CodecError
 from flaredb.values.comparing import differences
 
 Read = Callable[[Any], Any]
