@@ -33,11 +33,6 @@ class Offset(NamedTuple):
         """True if a clock was wrong, or timestamps were skipped."""
         return self.ms > SMALL_OFFSET_MS
 
-    @property
-    def until_ms(self) -> int:
-        """The Unix time at which it is gone."""
-        return self.since_ms + self.ms * self._period
-
     def at(self, unix_ms: int) -> int:
         """Its size at a Unix time."""
         return max(0, self.ms - max(0, unix_ms - self.since_ms) // self._period)

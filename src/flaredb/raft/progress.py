@@ -226,10 +226,6 @@ class Progress:
         """Send no entries until an append is answered."""
         self.paused = True
 
-    def resume(self) -> None:
-        """Send again."""
-        self.paused = False
-
     def sent_entries(self, last_index: int, size_bytes: int) -> None:
         """Entries up to last_index were sent."""
         if self.state is _REPLICATE:

@@ -45,7 +45,6 @@ class RawCall:
         "refuse",
         "request",
         "request_name",
-        "returns_rows",
     )
 
     def __init__(
@@ -53,8 +52,6 @@ class RawCall:
         name: str,
         read: Callable[[Any, RequestRules], Command | Immediate | WriteParts],
         encode: Callable[[Any], bytes],
-        *,
-        returns_rows: bool = False,
     ) -> None:
         method = TIKV_METHODS[name]
         self.name = name
@@ -62,7 +59,6 @@ class RawCall:
         self.request_name: str = method.request.DESCRIPTOR.full_name
         self.read = read
         self.refuse = replies.refusal(method.response)
-        self.returns_rows = returns_rows
         self._encode = encode
         member = _MEMBERS.get(name) or _MEMBERS.get(name[len("Kv") :])
         self.member = member.name if member is not None else ""
@@ -146,13 +142,13 @@ RAW_CALLS: dict[str, RawCall] = {
     call.name: call
     for call in (
         RawCall("RawGet", requests.read_get, replies.encode_value),
-        RawCall("RawBatchGet", requests.read_batch_get, replies.encode_pairs, returns_rows=True),
+        RawCall("RawBatchGet", requests.read_batch_get, replies.encode_pairs),
         RawCall("RawPut", requests.read_put, replies.encode_done),
         RawCall("RawBatchPut", requests.read_batch_put, replies.encode_done),
         RawCall("RawDelete", requests.read_delete, replies.encode_done),
         RawCall("RawBatchDelete", requests.read_batch_delete, replies.encode_done),
-        RawCall("RawScan", requests.read_scan, replies.encode_rows, returns_rows=True),
-        RawCall("RawBatchScan", requests.read_batch_scan, replies.encode_rows, returns_rows=True),
+        RawCall("RawScan", requests.read_scan, replies.encode_rows),
+        RawCall("RawBatchScan", requests.read_batch_scan, replies.encode_rows),
         RawCall("RawDeleteRange", requests.read_delete_range, replies.encode_done),
         RawCall("RawCompareAndSwap", requests.read_compare_and_swap, replies.encode_cas),
         RawCall("RawGetKeyTTL", requests.read_get_key_ttl, replies.encode_ttl),

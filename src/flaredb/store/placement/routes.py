@@ -37,10 +37,6 @@ class RouteCache:
         while len(self._routes) > ROUTES_MAX:
             self._routes.popitem(last=False)
 
-    def find(self, region_id: RegionId) -> RegionRoute | None:
-        """The last known route of a region."""
-        return self._routes.get(region_id)
-
     def describe(self, region_id: RegionId) -> str:
         """Where the region is, as a clause for an error message; empty if that is unknown."""
         route = self._routes.get(region_id)
