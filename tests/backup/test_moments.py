@@ -11,7 +11,7 @@ import pytest
 
 import flaredb
 from flaredb.backup import last_changes
-from flaredb.backup.choice import RestorePoint, choose, span_of
+from flaredb.backup.choice import RestorePoint, choose, period_of
 from flaredb.backup.cluster_rows import ClusterRows
 from flaredb.backup.last_changes import LastChanges
 from flaredb.backup.manifest import Manifest, find_backup, write_manifest
@@ -300,7 +300,7 @@ def test_the_base_is_chosen_and_a_gap_is_refused(tmp_path):
         with pytest.raises(CannotRestore, match=f"The nearest that it has: 2026-12-24T{nearest}"):
             choose(storage, RestorePoint("time", at(clock)))
     for window in find_windows(storage):
-        for shown in span_of(storage, window):
+        for shown in period_of(storage, window):
             assert choose(storage, RestorePoint("time", timestamp_of(shown))).replay.window == window
 
 

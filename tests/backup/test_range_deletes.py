@@ -10,7 +10,7 @@ from flaredb.backup.storage import DirectoryStorage
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.commands import DATA_CFS, PUT, TXN_CFS
 from flaredb.store.txn import copied_rows
-from flaredb.store.txn.spans import stage_spans
+from flaredb.store.txn.range_records import stage_range_records
 from flaredb.txn.commands import Mutation, Op, RangeMode
 from tests.backup.test_restore import cluster, shop  # noqa: F401
 from tests.cli.rig import run
@@ -35,7 +35,7 @@ def copied(rows):
     for cf, found in stored(rows).items():
         for row in found:
             batch.put(DATA_CFS[cf], *row)
-    stage_spans(1, None, rows.spans, batch)
+    stage_range_records(1, None, rows.range_records, batch)
     engine.write(batch)
     reader = copied_rows.open_rows(engine, region(1))
     return {cf: reader.take(DATA_CFS[cf], 2) + reader.take(DATA_CFS[cf], 100) for cf in TXN_CFS}
@@ -72,10 +72,10 @@ def test_an_undecided_range_delete_follows_its_primary(is_committed):
     rows.write(1, 2, dict.fromkeys([b"a", b"k1", b"k2", b"k3"], b"old"))
     assert not rows.prewrite(10, {b"z": b"p", b"k2": b"own", b"k3": Mutation(Op.LOCK, b"k3")}).errors
     assert not rows.lock_range(10, b"k", b"l", RangeMode.DELETE, b"z")
-    spans, before = rows.spans, rows.scan_pairs(ts=5)
+    range_records, before = rows.range_records, rows.scan_pairs(ts=5)
     if is_committed:
         rows.commit(10, 11, b"z")
-        rows.spans = spans  # as if the primary were in another region
+        rows.range_records = range_records  # as if the primary were in another region
     after = [(b"a", b"old"), (b"k2", b"own"), (b"z", b"p")] if is_committed else before
     assert (restored(copied(rows)).scan_pairs(), restored(copied(rows)).scan_pairs(ts=10)) == (after, before)
 

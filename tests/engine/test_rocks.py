@@ -28,7 +28,7 @@ from flaredb.engine.base import (
 from flaredb.engine.rocks import RocksEngine, open_rocks
 from flaredb.engine.rocks_errors import raise_open_error
 from flaredb.engine.rocks_options import RocksOptions
-from flaredb.engine.rocks_size import Span, file_numbers, size_in_range
+from flaredb.engine.rocks_size import Extent, file_numbers, size_in_range
 from tests.engine.contract import EngineContract, keys, put_all
 from tests.engine.killed import copy_live, kill
 from tests.patience import HANG_S
@@ -506,7 +506,7 @@ def test_small_buffers_do_not_stall_a_burst(tmp_path):
     ],
 )
 def test_share_of_a_file(what, start, end, expected):
-    assert size_in_range([Span(b"k0", b"k9", 1000)], start, end) == pytest.approx(expected, abs=2), what
+    assert size_in_range([Extent(b"k0", b"k9", 1000)], start, end) == pytest.approx(expected, abs=2), what
 
 
 def test_file_numbers_of_the_table_property():

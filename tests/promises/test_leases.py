@@ -21,7 +21,12 @@ DEFINITION = pack(("table", "pages", "definition"))
 
 
 def leases(rig):
-    return [span for peer in rig.cluster.stores[0].store.peers.values() if peer.spans for span in peer.spans.protecting]
+    return [
+        record
+        for peer in rig.cluster.stores[0].store.peers.values()
+        if peer.range_records
+        for record in peer.range_records.protecting
+    ]
 
 
 def of_definition(db):
@@ -138,7 +143,10 @@ def test_a_lease_that_arrives_after_a_range_delete_does_not_prolong_the_deleted_
                 yield from core.call_with_retry(DEFINITION, lambda _region: command, due_ms)
 
             await rig.other.snapshot()._run(take())
-            assert any(peer.spans and peer.spans.tombstones for peer in rig.cluster.stores[0].store.peers.values())
+            assert any(
+                peer.range_records and peer.range_records.tombstones
+                for peer in rig.cluster.stores[0].store.peers.values()
+            )
             assert leases(rig)
             assert await old.get(DEFINITION)
         async with db.snapshot() as new:

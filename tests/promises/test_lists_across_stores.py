@@ -144,7 +144,7 @@ def test_a_row_of_another_region_is_read_as_by_a_get(change, is_beside):
             if change == "range delete":
                 rig.other.link.core.small_range_keys = 0
                 await rig.other.delete_range(row(at), row(at + 1))
-                assert leader_of(rig, row(at))[1].spans
+                assert leader_of(rig, row(at))[1].range_records
                 del model[at]
             elif change == "expiry":
                 await rig.other.put(row(at), await db.get(row(at)), ttl=1)

@@ -88,7 +88,7 @@ def unpack_demo(release, directory):
     return directory
 
 
-def count_spans(store):
+def count_range_records(store):
     """The range locks and range tombstones in the directory of a stopped store."""
     shown = json.loads(run_here("disk", "regions", str(store), "-o", "json").out)["regions"]
     return [sum(region[name] for region in shown) for name in ("range_locks", "range_tombstones")]
@@ -142,7 +142,7 @@ def test_the_stores_of_a_release_have_a_range_lock_and_a_tombstone(tmp_path, rel
     """A follower may have stopped with the lock only in its log."""
     directories = list(unpack(release + suffix, tmp_path).glob(store))
     assert min(map(check_format, directories)) >= (5 if release in WITH_VERSIONS else 4)
-    assert max(map(count_spans, directories)) == [1, 1]
+    assert max(map(count_range_records, directories)) == [1, 1]
 
 
 @pytest.mark.parametrize("release", WITH_DATABASE)
@@ -246,7 +246,9 @@ def test_the_rights_and_limits_of_a_release_hold(tmp_path, release):
 @pytest.mark.parametrize("release", WITH_VERSIONS)
 def test_what_killed_programs_of_a_release_left_is_understood(tmp_path, release):
     with open_store(unpack(f"{release}-leftovers", tmp_path) / "store-1") as engine:
-        [lock] = [lock for replica in read_replicas(engine) if replica.spans for lock in replica.spans.locks()]
+        [lock] = [
+            lock for replica in read_replicas(engine) if replica.range_records for lock in replica.range_records.locks()
+        ]
     assert is_lease(lock)
     with (
         Cluster(1, split_keys=[BEFORE_ROWS], directory=tmp_path) as cluster,
@@ -360,7 +362,7 @@ def test_a_store_of_format_4_goes_on(tmp_path):
     """PD and one store. Each of the prefixes had the keys 1 to 3. ``gone/`` has a tombstone with a later write, and
     ``shut/`` a lock that protects. The deletes of ``open/`` and ``told/`` are undecided there; the latter committed."""
     unpack("format-4", tmp_path)
-    assert count_spans(tmp_path / "store-1") == [3, 1]
+    assert count_range_records(tmp_path / "store-1") == [3, 1]
     with (
         Cluster(1, split_keys=["c"], directory=tmp_path) as cluster,
         flaredb.open(cluster.url, timeout=HANG_S) as db,
@@ -375,7 +377,7 @@ def test_a_store_of_format_4_goes_on(tmp_path):
 def test_a_store_of_format_5_goes_on(tmp_path):
     """PD and one store. ``box/`` was filled with the keys 0 to 299 and emptied, twice. Then ``box/7`` was written."""
     unpack("format-5", tmp_path)
-    assert (check_format(tmp_path / "store-1"), count_spans(tmp_path / "store-1")) == (5, [0, 5])
+    assert (check_format(tmp_path / "store-1"), count_range_records(tmp_path / "store-1")) == (5, [0, 5])
     with Cluster(1, directory=tmp_path) as cluster, flaredb.open(cluster.url, timeout=HANG_S) as db:
         db.put(b"box/8", b"newer")
         assert dict(db.scan(prefix=b"box/")) == {b"box/7": b"new", b"box/8": b"newer"}

@@ -218,12 +218,12 @@ def _split_metadata_not_atomic() -> Patches:
     def write(self: Any) -> None:
         splits = [outcome for outcome in self.applier.outcomes if isinstance(outcome, SplitApplied)]
         born = [region for split in splits for region in split.results[:-1] if region.id not in split.not_created]
-        spans = [raft_range(region.id) for region in born]
+        range_records = [raft_range(region.id) for region in born]
         states = {region_state_key(region.id) for region in born}
         first, rest = self._engine.batch(), self._engine.batch()
         for operation in self._batch.operations:
             key = operation[1]
-            is_born = key in states or any(start <= key < end for start, end in spans)
+            is_born = key in states or any(start <= key < end for start, end in range_records)
             (first if is_born else rest).operations.append(operation)
         if first.operations:
             self._engine.write(first)

@@ -11,10 +11,10 @@ from flaredb.store import applier
 from flaredb.store.snapshots import outgoing
 from flaredb.store.watches import applying
 from flaredb.store.watches.feeds import RegionFeeds
-from flaredb.txn import doubts, range_garbage, range_locking, ranges, span_changes, span_view, spans
+from flaredb.txn import doubts, range_changes, range_garbage, range_locking, range_records, range_view, ranges
 from flaredb.txn.feed import Feed
-from flaredb.txn.span_view import SpanView
-from flaredb.txn.spans import Span, Spans
+from flaredb.txn.range_records import RangeRecord, RangeRecords
+from flaredb.txn.range_view import RangeView
 
 from .mutant import Mutant
 from .shapes import lean, with_faults
@@ -54,35 +54,35 @@ def _split_drops_left_part():
 
 
 def _split_does_not_cut():
-    return [(Spans, "part", lambda self, _start, _end: self)]
+    return [(RangeRecords, "part", lambda self, _start, _end: self)]
 
 
-def _merge_drops_spans():
+def _merge_drops_records():
     return [
-        (applying, "merged", lambda target, source: span_changes.merged(target, source).changed(source.all()[:1], ()))
+        (applying, "merged", lambda target, source: range_changes.merged(target, source).changed(source.all()[:1], ()))
     ]
 
 
-def _snapshot_without_spans():
-    return [(outgoing, "spans_key", outgoing.gaps_key)]
+def _snapshot_without_records():
+    return [(outgoing, "range_records_key", outgoing.gaps_key)]
 
 
 def _not_stored():
-    return [(applying, "stage_spans", lambda _region_id, _before, new, _batch: new)]
+    return [(applying, "stage_range_records", lambda _region_id, _before, new, _batch: new)]
 
 
 def _written_not_noted():
-    return [(Span, "with_written", lambda self, _keys: self)]
+    return [(RangeRecord, "with_written", lambda self, _keys: self)]
 
 
 def _no_fence():
-    true = span_changes._committed
+    true = range_changes._committed
 
     def committed(*arguments):
         new = true(*arguments)
         return new.changed(list(new.fences), ())
 
-    return [(span_changes, "_committed", committed)]
+    return [(range_changes, "_committed", committed)]
 
 
 def _key_locks_ignored():
@@ -94,7 +94,7 @@ def _writers_pass():
 
 
 def _readers_pass():
-    return [(span_view, "lock_for_readers", lambda _spans, _encoded, lock_row, _latest: lock_row)]
+    return [(range_view, "lock_for_readers", lambda _range_records, _encoded, lock_row, _latest: lock_row)]
 
 
 def _hidden_row_lost():
@@ -106,7 +106,7 @@ def _watch_not_held():
 
 
 def _watch_not_told():
-    return [(RegionFeeds, "note_spans", lambda *_: None)]
+    return [(RegionFeeds, "note_range_records", lambda *_: None)]
 
 
 def _collected_early():
@@ -118,7 +118,7 @@ def _collected_early():
 
 
 def _hidden_rows_stay():
-    return [(range_garbage, "as_key_rows", lambda *_: []), (spans, "WRITTEN_MAX", 1)]
+    return [(range_garbage, "as_key_rows", lambda *_: []), (range_records, "WRITTEN_MAX", 1)]
 
 
 def _never_collected():
@@ -126,7 +126,7 @@ def _never_collected():
 
 
 def _rollbacks_trusted():
-    return [(doubts, "PrewrittenView", SpanView)]
+    return [(doubts, "PrewrittenView", RangeView)]
 
 
 def _backup_of_stored_rows():
@@ -153,11 +153,11 @@ RANGE_MUTANTS = tuple(
         name, patches, 20, told, shape, seconds=3, first_seed=FIRST_SEEDS.get(patches, 0), setup=SETUPS.get(patches, ())
     )
     for name, patches, told, shape in [
-        ("a split that drops the spans of the left part", _split_drops_left_part, "ranges: ", RANGES),
-        ("a split that does not cut spans", _split_does_not_cut, "lies outside", RANGES),
-        ("a merge that drops a span", _merge_drops_spans, "ranges: ", MOVED),
-        ("a snapshot without spans", _snapshot_without_spans, "spans", MOVED),
-        ("spans that are not stored", _not_stored, "on disk", RANGES),
+        ("a split that drops the range records of the left part", _split_drops_left_part, "ranges: ", RANGES),
+        ("a split that does not cut range records", _split_does_not_cut, "lies outside", RANGES),
+        ("a merge that drops a range record", _merge_drops_records, "ranges: ", MOVED),
+        ("a snapshot without range records", _snapshot_without_records, "range records", MOVED),
+        ("range records that are not stored", _not_stored, "on disk", RANGES),
         ("writes that a tombstone does not note", _written_not_noted, "ranges: ", RANGES),
         ("a range delete without a fence", _no_fence, "ranges: ", RANGES),
         ("a range delete that ignores locks on keys", _key_locks_ignored, "ranges: ", RANGES),
@@ -170,6 +170,6 @@ RANGE_MUTANTS = tuple(
         ("a tombstone that is collected without its rows", _hidden_rows_stay, "ranges: ", COLLECTED),
         ("a tombstone that is never collected", _never_collected, "stays for", COLLECTED),
         ("a range delete that any client can roll back", _rollbacks_trusted, "is torn", lean(MET, 2)),
-        ("a backup that overlooks spans", _backup_of_stored_rows, "a restore gives", RANGES),
+        ("a backup that overlooks range records", _backup_of_stored_rows, "a restore gives", RANGES),
     ]
 )

@@ -7,7 +7,7 @@ from flaredb.sim.checks.replay import Add, Attempt, Clear, Put, Replay, Seen
 from flaredb.sim.checks.snapshot_isolation import Version
 from flaredb.sim.options import draw_plans
 from flaredb.sim.run import run
-from flaredb.txn import spans
+from flaredb.txn import range_records
 
 from .range_mutants import EVERYTHING
 
@@ -60,16 +60,16 @@ def test_all_seeds_with_transactions_have_ranges():
 
 @pytest.mark.thorough
 def test_all_that_can_happen_to_a_range_does(monkeypatch):
-    monkeypatch.setattr(spans, "WRITTEN_MAX", 2)  # the clients have too few keys to exceed the real limit
+    monkeypatch.setattr(range_records, "WRITTEN_MAX", 2)  # the clients have too few keys to exceed the real limit
     missing = {
         "range deletes",
         "turns on ranges",
         "waits for range locks",
         "pessimistic scans",
         "deaths with range locks",
-        "splits with spans",
-        "merges with spans",
-        "snapshots with spans",
+        "splits with range records",
+        "merges with range records",
+        "snapshots with range records",
         "collections of tombstones",
     }
     for seed in range(10):

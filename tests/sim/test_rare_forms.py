@@ -8,7 +8,7 @@ import pytest
 from flaredb.sim.options import draw_plans
 from flaredb.sim.run import run
 from flaredb.store.ranges import split
-from flaredb.txn import span_changes
+from flaredb.txn import range_changes
 from flaredb.wire.entries import SPLIT_BEHIND_ENCODED, decode_entry
 
 from .range_mutants import EVERYTHING
@@ -27,9 +27,9 @@ def test_some_ordinary_seeds_have_them():
     assert 10 <= sum(bool(each.listed_spans_ms) for each in seeds) <= 40
 
 
-def test_a_run_splits_behind_encoded_keys_and_turns_listed_spans_into_fragments(monkeypatch):
+def test_a_run_splits_behind_encoded_keys_and_turns_listed_range_records_into_fragments(monkeypatch):
     splits = spy(monkeypatch, split, "encode_split")
-    listed, fragmented = (spy(monkeypatch, span_changes, name) for name in ("committed_in_list", "_committed"))
+    listed, fragmented = (spy(monkeypatch, range_changes, name) for name in ("committed_in_list", "_committed"))
     options = EVERYTHING(draw_plans(1, 3).without_scenarios())
     options.faults.split_ms = 200
     report = run(replace(options, regions_max=40, raw_bounds=True, listed_spans_ms=2_000))

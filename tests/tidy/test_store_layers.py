@@ -20,10 +20,10 @@ STATE = {
     "replication": "contacts dropped early_messages outbox proposals raft_storage roles syncs",
     "snapshots": "head_start install outgoing rows",
     "txn": (
-        "contention expiring heartbeats latches pd_time pushes read_times region_txns single_gets spans "
+        "contention expiring heartbeats latches pd_time pushes read_times region_txns single_gets range_records "
         "lock_queues safe_point value_budget wait_graph"
     ),
-    "watches": "feeds followed gaps history queue range_index spans turns",
+    "watches": "feeds followed gaps history position_map queue range_index turns",
     "writes": "delays first_uses flow long_write queue windows written_keys",
 }
 """By folder: the modules that StoreState is built from."""

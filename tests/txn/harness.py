@@ -27,10 +27,10 @@ from flaredb.txn.commands import (
     WriteCommand,
 )
 from flaredb.txn.decide import decide, ts_read
+from flaredb.txn.range_changes import after_operations, fragmenting
+from flaredb.txn.range_view import for_readers, with_ranges
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read, refuse_old
-from flaredb.txn.span_changes import after_operations, fragmenting
-from flaredb.txn.span_view import for_readers, with_spans
 from flaredb.txn.view import INDEX_CF, MemoryRows
 
 TTL = 3000
@@ -66,27 +66,30 @@ class Rows(MemoryRows):
         super().__init__()
         self.max_ts = 0
         self.safe_point = 0
-        self.spans = self.feeds = None
+        self.range_records = self.feeds = None
         self.has_fragments = True
 
     def run(self, command: WriteCommand) -> Any:
         """Decide and apply; returns the answer."""
         self.max_ts = max(self.max_ts, ts_read(command))
-        decision = decide(command, with_spans(self, self.spans), self.max_ts, self.safe_point)
+        decision = decide(command, with_ranges(self, self.range_records), self.max_ts, self.safe_point)
         self.apply(decision.operations)
-        first = fragmenting(self.spans) if self.has_fragments and decision.operations else []
+        first = fragmenting(self.range_records) if self.has_fragments and decision.operations else []
         for key, value in rows_of_writes(decision.operations, 0):
             self.set(INDEX_CF, key, value)
-        before, self.spans = self.spans, after_operations(self.spans, first + decision.operations)
+        before, self.range_records = (
+            self.range_records,
+            after_operations(self.range_records, first + decision.operations),
+        )
         if self.feeds is not None:
-            self.feeds.note_spans(before, self.spans)
+            self.feeds.note_range_records(before, self.range_records)
             self.feeds.note(decision.operations)
         return decision.answer
 
     def read(self, command: ReadCommand) -> Any:
         """Answer a read."""
         self.max_ts = max(self.max_ts, ts_read(command))
-        return refuse_old(command, self.safe_point) or read(command, for_readers(self, self.spans, command))
+        return refuse_old(command, self.safe_point) or read(command, for_readers(self, self.range_records, command))
 
     def value(self, key: bytes, ts: int = MAX_TS, **context: Any) -> Any:
         """The value at a timestamp, or the error."""
@@ -139,7 +142,7 @@ class Rows(MemoryRows):
         """Carry out a command on the whole region. Returns the number of its parts."""
         start, parts = b"", 0
         while start is not None:
-            found = next_slice(command, with_spans(self, self.spans), start, b"")
+            found = next_slice(command, with_ranges(self, self.range_records), start, b"")
             if found.command is not None:
                 self.run(found.command)
                 parts += 1

@@ -9,7 +9,7 @@ from flaredb.store.watches import feeds
 from flaredb.txn import feed
 from flaredb.txn.commands import Mutation, Op, RangeMode
 from flaredb.txn.commits import ReadCommits, behind
-from flaredb.txn.span_view import with_spans
+from flaredb.txn.range_view import with_ranges
 from tests.marks import nightly_after
 from tests.txn.harness import Rows
 
@@ -51,7 +51,7 @@ def test_watches_get_every_event_once_and_in_order(seed, monkeypatch):
 
     def read(watch, ts):
         command = ReadCommits(ts, *watch[0], after=watch[1])
-        answer = rows.feeds.read(command, with_spans(rows, rows.spans), 0)
+        answer = rows.feeds.read(command, with_ranges(rows, rows.range_records), 0)
         watch[1] = answer.reached
         watch[2] += [change[:2] for change in answer.changes]
         if rows.feeds.scanning:

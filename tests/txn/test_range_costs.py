@@ -8,11 +8,11 @@ from random import Random
 
 import pytest
 
-from flaredb.store.txn.spans import stage_spans
+from flaredb.store.txn.range_records import stage_range_records
 from flaredb.txn.commands import MAX_TS, PessimisticRollback, RangeMode, ResolveLock
 from flaredb.txn.range_garbage import next_range
-from flaredb.txn.span_view import with_spans
-from flaredb.txn.spans import END
+from flaredb.txn.range_records import END
+from flaredb.txn.range_view import with_ranges
 from tests.marks import nightly_after
 from tests.txn.harness import Rows
 
@@ -20,7 +20,7 @@ ROUND_KEYS = 6
 
 
 class Region(Rows):
-    """Counts the rows that it reads, the bytes that its spans write, and the lines of Python that it runs."""
+    """Counts the rows that it reads, the bytes that its range records write, and the lines of Python that it runs."""
 
     def __init__(self, kind):
         super().__init__()
@@ -38,9 +38,9 @@ class Region(Rows):
     delete = put
 
     def run(self, command):
-        before, answer = self.spans, super().run(command)
-        if self.spans is not before:
-            stage_spans(1, before, self.spans, self)
+        before, answer = self.range_records, super().run(command)
+        if self.range_records is not before:
+            stage_range_records(1, before, self.range_records, self)
         return answer
 
     @contextmanager
@@ -88,10 +88,10 @@ def costs_after(kind, rounds):
         with region.counted(costs, "get"):
             assert region.value(region.rounds[rounds * number // 20][0]) is None
         with region.counted(costs, "watch"):
-            assert region.spans.deleted_since(b"", END, ts - 1)
+            assert region.range_records.deleted_since(b"", END, ts - 1)
     safe_point = 3 * rounds  # a round takes four timestamps
     with region.counted(costs, "collection"):
-        while command := next_range(with_spans(region, region.spans), safe_point):
+        while command := next_range(with_ranges(region, region.range_records), safe_point):
             region.run(command)
     costs["collection"] = Counter({unit: cost / rounds for unit, cost in costs["collection"].items()})
     return costs

@@ -12,7 +12,7 @@ import pytest
 
 from flaredb.client.core.txn.resolving.old_locks import walk_locks
 from flaredb.model.commands import DATA_CFS
-from flaredb.txn import spans as spans_module
+from flaredb.txn import range_records as records_module
 from flaredb.txn.answers import Locked, LockNotFound, WriteConflict
 from flaredb.txn.commands import (
     MAX_TS,
@@ -32,11 +32,11 @@ from flaredb.txn.commands import (
 from flaredb.txn.commits import ReadCommits, behind
 from flaredb.txn.doubts import doubted_locks
 from flaredb.txn.feed import Feed
+from flaredb.txn.range_changes import without_deletes
 from flaredb.txn.range_garbage import ROWS_MAX
+from flaredb.txn.range_records import interval_of
+from flaredb.txn.range_view import with_ranges
 from flaredb.txn.rows import encode_key
-from flaredb.txn.span_changes import without_deletes
-from flaredb.txn.span_view import with_spans
-from flaredb.txn.spans import interval_of
 from tests.marks import nightly_after
 from tests.txn.harness import Rows
 
@@ -91,7 +91,7 @@ def test_nothing_reads_or_writes_the_deleted_keys():
     assert rows.read_rows < 50
     assert rows.walk(CollectGarbage(20)) <= 5
     assert rows.read_rows < 6 * ROWS_MAX  # one step's worth around the written key
-    assert (stored(rows), rows.spans) == ({"txn-latest": 2}, None)
+    assert (stored(rows), rows.range_records) == ({"txn-latest": 2}, None)
 
 
 def test_readers_meet_a_lock_on_each_value_and_writers_on_any_key():
@@ -132,8 +132,8 @@ def test_a_primary_that_was_rolled_back_commits_no_range():
     assert not rows.lock_range(10, b"k", b"l", DELETE, key_of(3))
     rows.run(CheckTxnStatus(key_of(3), 10, 0, MAX_TS))
     assert isinstance(rows.commit(10, 11, key_of(3)).error, LockNotFound)
-    assert rows.spans.deleting
-    assert not rows.spans.tombstones
+    assert rows.range_records.deleting
+    assert not rows.range_records.tombstones
 
 
 def test_a_wrong_rollback_by_another_client_is_doubted_or_leaves_the_range_alone():
@@ -141,16 +141,16 @@ def test_a_wrong_rollback_by_another_client_is_doubted_or_leaves_the_range_alone
     assert not rows.lock(10, 10, b"stale", key_of(1), primary=b"given up").errors
     assert not rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)
     for command in (ResolveLock({10: 0}, [key_of(1)]), BatchRollback([key_of(2)], 10)):
-        assert doubted_locks(command, with_spans(rows, rows.spans), lambda _key: None)
+        assert doubted_locks(command, with_ranges(rows, rows.range_records), lambda _key: None)
     rows.run(ResolveLock({10: 0}, [b"stale"]))
-    assert rows.spans.deleting
+    assert rows.range_records.deleting
 
 
 def test_it_waits_for_locks_in_its_range_and_places_nothing():
     rows = filled()
     assert not rows.prewrite(5, {key_of(5): b"v"}).errors
     assert rows.lock_range(10, b"k", b"l", DELETE, PRIMARY)[0].lock.key == key_of(5)
-    assert rows.spans is None
+    assert rows.range_records is None
 
 
 def test_writers_that_began_before_it_conflict_also_on_absent_keys():
@@ -195,14 +195,17 @@ def test_a_walk_over_all_locks_finds_what_a_split_takes_from_a_range_lock():
 
     def finish(locks, _deadline_ms):
         if len(regions) == 1:
-            left.spans, right.spans = left.spans.part(b"", encode_key(middle)), left.spans.part(encode_key(middle), b"")
+            left.range_records, right.range_records = (
+                left.range_records.part(b"", encode_key(middle)),
+                left.range_records.part(encode_key(middle), b""),
+            )
             regions[:] = [(SimpleNamespace(end_key=middle), left), (SimpleNamespace(end_key=b""), right)]
         for lock in locks:
             (right if lock.key >= middle else left).walk(ResolveLock({10: 11}))
 
     list(walk_locks(SimpleNamespace(now_ms=int, call_with_retry=call_with_retry), 20, 1_000, finish))
-    assert not left.spans.deleting
-    assert not right.spans.deleting
+    assert not left.range_records.deleting
+    assert not right.range_records.deleting
 
 
 def test_garbage_collection_keeps_a_later_range_delete_whole():
@@ -217,14 +220,14 @@ def test_trimming_a_log_piles_up_no_tombstones():
     rows = filled(100)
     for number in range(1, 100):
         delete_range(rows, 10 * number, 10 * number + 1, b"k", key_of(number))
-    assert len(rows.spans.tombstones.covering(interval_of(key_of(0), b"")[0])) == 1
-    assert len(list(rows.spans.fences)) == 1
+    assert len(rows.range_records.tombstones.covering(interval_of(key_of(0), b"")[0])) == 1
+    assert len(list(rows.range_records.fences)) == 1
 
 
 def test_rows_of_a_restore_are_not_hidden():
     rows = filled()
     delete_range(rows, 10, 11)
-    rows.spans = without_deletes(rows.spans, interval_of(key_of(2), key_of(4)))
+    rows.range_records = without_deletes(rows.range_records, interval_of(key_of(2), key_of(4)))
     assert [key for key, _ in rows.scan_pairs(b"k", b"l")] == [key_of(2), key_of(3)]
 
 
@@ -258,7 +261,7 @@ class Model:
 
 
 def events_of(rows, after_ts, ts):
-    view, feed, found = with_spans(rows, rows.spans), Feed(b"", b"", behind(after_ts)), []
+    view, feed, found = with_ranges(rows, rows.range_records), Feed(b"", b"", behind(after_ts)), []
     after = feed.since
     while after != behind(ts):
         command = ReadCommits(ts, after=after)
@@ -273,7 +276,7 @@ def events_of(rows, after_ts, ts):
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", nightly_after(5, range(25)))
 def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
-    monkeypatch.setattr(spans_module, "WRITTEN_MAX", 3)
+    monkeypatch.setattr(records_module, "WRITTEN_MAX", 3)
     rng, rows, model = random.Random(seed), Rows(), Model()
     keys = [key_of(number) for number in range(30)]
 
@@ -319,7 +322,7 @@ def test_random_histories_look_like_deletes_of_each_key(seed, monkeypatch):
             rows.walk(CollectGarbage(rows.safe_point))
     rows.walk(CollectGarbage(200 << 18))
     live = model.pairs(b"", b"", 200 << 18)
-    assert (rows.scan_pairs(ts=200 << 18), rows.spans) == (live, None)
+    assert (rows.scan_pairs(ts=200 << 18), rows.range_records) == (live, None)
     long_values = sum(len(value) > 255 for _, value in live)
     assert sum(stored(rows).values()) == len(live) + long_values
 
@@ -330,8 +333,8 @@ def test_scans_do_not_look_up_the_tombstones_for_each_row(ts, found, monkeypatch
     delete_range(rows, 10, 11)
     rows.write(20, 21, {key_of(number): b"new" for number in range(0, 1000, 10)})
     looked_up = []
-    ranked = spans_module.SpanIndex._ranked
-    monkeypatch.setattr(spans_module.SpanIndex, "_ranked", lambda *given: looked_up.append(1) or ranked(*given))
+    ranked = records_module.RangeTree._ranked
+    monkeypatch.setattr(records_module.RangeTree, "_ranked", lambda *given: looked_up.append(1) or ranked(*given))
     assert len(rows.scan_pairs(b"k", b"l", 2000, ts)) == found
     assert len(looked_up) <= 3 * 100  # an older snapshot reads the history of the refilled keys
 

@@ -75,7 +75,7 @@ def test_it_stands_in_for_its_primary():
     assert rows.run(TxnHeartBeat(b"b", 10, 2 * TTL)).lock_ttl == 2 * TTL
     assert status(LATER).lock_ttl == 2 * TTL
     assert status(2 * LATER).action == Action.TTL_EXPIRE_PESSIMISTIC_ROLLBACK
-    assert rows.spans is None
+    assert rows.range_records is None
     assert not list(rows.scan("txn-lock", b"", None))
 
 
@@ -84,7 +84,7 @@ def test_a_late_one_does_not_roll_back_what_was_committed():
     rows.write(10, 11, {b"b": b"v"})
     assert not rows.lock_range(10, b"b", b"e")
     assert rows.run(CheckTxnStatus(b"b", 10, 0, MAX_TS)).commit_version == 11
-    assert rows.spans is None
+    assert rows.range_records is None
 
 
 @pytest.mark.parametrize(
@@ -103,9 +103,9 @@ def test_it_ends_with_its_transaction(end):
     rows = protected()
     rows.run(PessimisticRollback(10, 15, [b"c"]))
     rows.run(PessimisticRollback(20, MAX_TS, [b"c"]))
-    assert rows.spans is not None
+    assert rows.range_records is not None
     end(rows)
-    assert rows.spans is None
+    assert rows.range_records is None
     assert rows.value(b"c") == b"old"
 
 
@@ -113,4 +113,4 @@ def test_the_pages_of_a_scan_become_one_lock():
     rows = Rows()
     for number in range(100):
         assert not rows.lock_range(10, b"%03d" % number, b"%03d" % (number + 1), SHARED, b"000")
-    assert len(rows.spans.all()) == 1
+    assert len(rows.range_records.all()) == 1

@@ -100,7 +100,7 @@ def has_hole_after(storage: Storage, log: str, ts: int) -> bool:
     return bool(log) and any(series[0].since > ts for series in unbroken(list_segments(storage, log)))
 
 
-def span_of(storage: Storage, window: Window) -> tuple[str, str]:
+def period_of(storage: Storage, window: Window) -> tuple[str, str]:
     """The first and the last time that the window can restore. Errors: StorageError."""
     first = NO_OFFSET
     with suppress(BackupDamaged, FileMissing):
@@ -122,7 +122,7 @@ def shown_histories(storage: Storage, plan: RestorePlan, histories: set[History]
         newest = own.newest()
         line = f"{_options(plan, history)}: newest backup {newest.id}, rows: {newest.rows:,}"
         if own.windows:
-            line += f"; log until {span_of(storage, own.windows[-1])[1]}"
+            line += f"; log until {period_of(storage, own.windows[-1])[1]}"
         if history.branch == UNKNOWN_BRANCH:
             line += "; made by a release before 0.6, on either side of the fork"
         elif history.branch:
@@ -278,10 +278,10 @@ def _check_no_copy(windows: Sequence[Window]) -> None:
 def _outside(storage: Storage, plan: RestorePlan, windows: Sequence[Window], moment: RestorePoint) -> str:
     """Names the nearest moments that can be restored."""
     wanted = exact_time(moment.ts, NO_OFFSET)
-    spans = [span_of(storage, window) for window in windows]
-    before = max((until for _, until in spans if until <= wanted), default="")
-    after = min((since for since, _ in spans if since >= wanted), default="")
-    nearest = " and ".join(filter(None, (before, after))) or " and ".join(spans[-1])
+    periods = [period_of(storage, window) for window in windows]
+    before = max((until for _, until in periods if until <= wanted), default="")
+    after = min((since for since, _ in periods if since >= wanted), default="")
+    nearest = " and ".join(filter(None, (before, after))) or " and ".join(periods[-1])
     text = f"the continuous backup does not have {wanted}, so nothing was changed. The nearest that it has: {nearest}"
     for manifest in reversed(plan.backups.values()):
         with suppress(ValueError):

@@ -16,7 +16,7 @@ from flaredb.backup.sections import temporary_file_errors
 from flaredb.backup.segments import Change, size_of
 from flaredb.model.limits import KIB, MIB
 from flaredb.txn.commits import DeletedRange
-from flaredb.txn.spans import END
+from flaredb.txn.range_records import END
 
 MEMORY_BYTES = 32 * MIB
 BLOCK_BYTES = 128 * KIB

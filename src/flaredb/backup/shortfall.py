@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flaredb.backup.choice import Choice, exact_time, span_of
+from flaredb.backup.choice import Choice, exact_time, period_of
 from flaredb.backup.manifest import BackupDamaged, Manifest
 from flaredb.backup.plan import RestorePlan, read_plan
 from flaredb.backup.restore import CannotRestore
@@ -50,7 +50,8 @@ def check_newest(
     if not is_latest and windows and windows[-1].until > ts:
         raise CannotRestore(
             "the continuous backup is newer than the newest backup, so nothing was changed. Choose a state:\n"
-            f"  --as-of latest: that of {span_of(storage, windows[-1])[1]}, with any mistake that was made until then\n"
+            f"  --as-of latest: that of {period_of(storage, windows[-1])[1]}, with any mistake that was made "
+            "until then\n"
             "  --as-of TIME: that of an earlier moment\n"
             f"  {backup.id} after the location: that of {backup.created_at}"
         )

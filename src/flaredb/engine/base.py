@@ -318,7 +318,7 @@ class Engine(Reader, Protocol):
         """Get room for the next sync and so many bytes more. False: there is none now, and a sync might fail."""
         ...
 
-    def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
+    def range_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
         """The part of a range that a scan is about to read, and that a `purge` rewrites within about a second."""
         ...
 

@@ -388,7 +388,7 @@ class MemoryEngine(_TableReader):
         self._check_usable()
         return self.backlog
 
-    def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:  # noqa: ARG002
+    def range_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:  # noqa: ARG002
         return start, end
 
     def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:  # noqa: ARG002

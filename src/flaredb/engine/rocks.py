@@ -76,15 +76,15 @@ from flaredb.engine.rocks_range import RocksRangeReader
 from flaredb.engine.rocks_recovery import recover_logs
 from flaredb.engine.rocks_scan import ByName, Reader
 from flaredb.engine.rocks_setup import library_options
-from flaredb.engine.rocks_size import Span, size_in_range, uncompressed_bytes
+from flaredb.engine.rocks_size import Extent, size_in_range, uncompressed_bytes
 from flaredb.engine.rocks_space import RocksSpace
 from flaredb.engine.rocks_tables import (
     Level0,
     Table,
     level0_files,
     likely_entries,
+    range_ahead,
     room_to_compact,
-    span_ahead,
     tables_of,
 )
 from flaredb.model.commands import DATA_CFS
@@ -374,16 +374,16 @@ class RocksEngine(Reader):
         Scans skip deleted rows one by one if the range deletion is in the same memtable, and all at once otherwise.
         """
         for cf in DATA_CFS:
-            spans = [(start, end) for at, start, end in ranges if at == cf]
-            if spans and _property(self._sources[cf], _MEMTABLE_ROWS[0]) >= _FLUSHED_ROWS_MIN:
-                is_worth = len(spans) > _RANGES_COUNTED_MAX or self._hold_many(cf, spans)
+            bounds = [(start, end) for at, start, end in ranges if at == cf]
+            if bounds and _property(self._sources[cf], _MEMTABLE_ROWS[0]) >= _FLUSHED_ROWS_MIN:
+                is_worth = len(bounds) > _RANGES_COUNTED_MAX or self._hold_many(cf, bounds)
                 if is_worth and self.room.make_room_to_compact(0):
                     self._sources[cf].flush(False)
 
-    def _hold_many(self, cf: str, spans: list[tuple[bytes, bytes]]) -> bool:
+    def _hold_many(self, cf: str, bounds: list[tuple[bytes, bytes]]) -> bool:
         left = _COUNTED_ROWS_MAX
         try:
-            for start, end in spans:
+            for start, end in bounds:
                 rows, _, is_all = _count(self.scan(cf, start, end, limit=left, deleted_max=4096))
                 left -= rows
                 if not left or not is_all:
@@ -492,8 +492,8 @@ class RocksEngine(Reader):
         if is_all:
             return counted_bytes
         row_size_bytes = counted_bytes // rows
-        spans = [*self._file_spans(cf, row_size_bytes), *self._memtable_spans(cf, row_size_bytes)]
-        return max(counted_bytes, size_in_range(spans, start, end))
+        extents = [*self._file_extents(cf, row_size_bytes), *self._memtable_extents(cf, row_size_bytes)]
+        return max(counted_bytes, size_in_range(extents, start, end))
 
     def stats(self) -> dict[str, int]:
         self._check_usable()
@@ -573,8 +573,8 @@ class RocksEngine(Reader):
         rows = self._sources[cf].items(reverse, end if reverse else start, bounds)
         return takewhile((start,).__le__, rows) if reverse else rows
 
-    def span_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
-        return span_ahead(self.tables(cf), start, end, place, _PURGED_BYTES)
+    def range_to_purge(self, cf: str, start: bytes, end: bytes | None, place: ScanPlace) -> tuple[bytes, bytes | None]:
+        return range_ahead(self.tables(cf), start, end, place, _PURGED_BYTES)
 
     def make_room_to_purge(self, cf: str, start: bytes, end: bytes | None) -> bool:
         has_room = cf not in self.room.damaged and self.room.make_room_to_compact(
@@ -599,16 +599,16 @@ class RocksEngine(Reader):
         self._check_usable()
         return tables_of(cf, self._sources[cf])
 
-    def _file_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
+    def _file_extents(self, cf: str, row_size_bytes: int) -> list[Extent]:
         """Users' rows count uncompressed, as they do when they are written. Most entries of logs are deleted ones."""
         sampled_bytes = row_size_bytes if cf in DATA_CFS else 0
         tables = self.tables(cf)
         return [
-            Span(table.first_key, table.last_key, uncompressed_bytes(table.size_bytes, entries * sampled_bytes))
+            Extent(table.first_key, table.last_key, uncompressed_bytes(table.size_bytes, entries * sampled_bytes))
             for table, entries in zip(tables, likely_entries(tables), strict=True)
         ]
 
-    def _memtable_spans(self, cf: str, row_size_bytes: int) -> list[Span]:
+    def _memtable_extents(self, cf: str, row_size_bytes: int) -> list[Extent]:
         deleted_max = _EDGE_DELETED_MAX if cf in DATA_CFS else None
         edge = partial(self.scan, cf, b"", None, limit=1, keys_only=True, deleted_max=deleted_max)
         try:
@@ -619,7 +619,7 @@ class RocksEngine(Reader):
             return []
         family = self._sources[cf]
         rows = sum(_property(family, name) for name in _MEMTABLE_ROWS)
-        return [Span(first[0], last[0], rows * row_size_bytes)]
+        return [Extent(first[0], last[0], rows * row_size_bytes)]
 
     def _fail(self, action: str, error: Exception) -> NoReturn:
         """Fail the engine for good. If a compaction meets damaged data, the library reports that at the next write."""

@@ -18,7 +18,7 @@ _COMPRESSION_MAX = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class Extent:
     """Data of ``size_bytes``, spread evenly over the keys first_key .. last_key, both inclusive."""
 
     first_key: bytes
@@ -36,23 +36,23 @@ def uncompressed_bytes(file_bytes: int, sampled_bytes: int) -> int:
     return min(max(sampled_bytes, file_bytes), _COMPRESSION_MAX * file_bytes)
 
 
-def size_in_range(spans: list[Span], start: bytes, end: bytes | None) -> int:
-    """Estimated bytes of all spans within [start, end)."""
-    return sum(round(span.size_bytes * _share(span, start, end)) for span in spans)
+def size_in_range(extents: list[Extent], start: bytes, end: bytes | None) -> int:
+    """Estimated bytes of all extents within [start, end)."""
+    return sum(round(extent.size_bytes * _share(extent, start, end)) for extent in extents)
 
 
-def _share(span: Span, start: bytes, end: bytes | None) -> float:
-    if span.last_key < start or (end is not None and span.first_key >= end):
+def _share(extent: Extent, start: bytes, end: bytes | None) -> float:
+    if extent.last_key < start or (end is not None and extent.first_key >= end):
         return 0.0
-    low = 0.0 if start <= span.first_key else _position(span, start)
-    high = 1.0 if end is None or end > span.last_key else _position(span, end)
+    low = 0.0 if start <= extent.first_key else _position(extent, start)
+    high = 1.0 if end is None or end > extent.last_key else _position(extent, end)
     return max(0.0, high - low)
 
 
-def _position(span: Span, key: bytes) -> float:
-    """Relative position of `key` within the span: 0 at its first key, 1 at its last."""
-    skip = _common_prefix_length(span.first_key, span.last_key)
-    tails = [each[skip : skip + _POSITION_BYTES] for each in (span.first_key, span.last_key, key)]
+def _position(extent: Extent, key: bytes) -> float:
+    """Relative position of `key` within the extent: 0 at its first key, 1 at its last."""
+    skip = _common_prefix_length(extent.first_key, extent.last_key)
+    tails = [each[skip : skip + _POSITION_BYTES] for each in (extent.first_key, extent.last_key, key)]
     alphabet = [byte for tail in tails for byte in tail] or [0]
     first, last, at = (_number(tail, min(alphabet), max(alphabet)) for tail in tails)
     return (at - first) / (last - first) if last > first else 0.0

@@ -150,7 +150,7 @@ def in_runs(wanted: list[Table], every: list[Table], size_bytes_max: int) -> lis
     return runs
 
 
-def span_ahead(
+def range_ahead(
     tables: list[Table], start: bytes, end: bytes | None, place: ScanPlace, size_bytes: int
 ) -> tuple[bytes, bytes | None]:
     """The part of [start, end) in front of a scan that has about so many bytes of files, or all that is in front."""
@@ -175,21 +175,21 @@ def room_to_compact(tables: list[Table], start: bytes, end: bytes | None) -> int
     for upper, lower in pairwise([*levels, []]):
         taken = _taken(upper, start, end)
         if taken:
-            below = _overlapping(lower, *_span(taken))
+            below = _overlapping(lower, *_bounds_of(taken))
             most_bytes = max(most_bytes, sum(table.size_bytes for table in (*taken, *below)))
     return most_bytes
 
 
-def compacted_span(tables: list[Table], start: bytes, end: bytes | None) -> tuple[bytes, bytes | None]:
+def compacted_range(tables: list[Table], start: bytes, end: bytes | None) -> tuple[bytes, bytes | None]:
     """The keys of all files that a compaction of [start, end] may rewrite, as [start, end)."""
     low, high = start, end
     above: list[Table] = []
     for level in sorted({table.level for table in tables}):
         files = [table for table in tables if table.level == level]
         taken = _taken(files, start, end)
-        below = _overlapping(files, *_span(above)) if above else []
+        below = _overlapping(files, *_bounds_of(above)) if above else []
         if taken or below:
-            first, last = _span(taken + below)
+            first, last = _bounds_of(taken + below)
             low, high = min(low, first), None if high is None else max(high, last)
         above = taken + below
     return low, None if high is None else high + b"\0"
@@ -208,12 +208,12 @@ def alive_bytes(rows: RangeReader, cf: str, limit_bytes: int) -> int:
 def _taken(level: list[Table], start: bytes, end: bytes | None) -> list[Table]:
     """The files of a level that a compaction of [start, end] takes: on level 0 also those that overlap these."""
     taken = _overlapping(level, start, end)
-    while taken and not taken[0].level and len(more := _overlapping(level, *_span(taken))) > len(taken):
+    while taken and not taken[0].level and len(more := _overlapping(level, *_bounds_of(taken))) > len(taken):
         taken = more
     return taken
 
 
-def _span(tables: list[Table]) -> tuple[bytes, bytes]:
+def _bounds_of(tables: list[Table]) -> tuple[bytes, bytes]:
     return min(table.first_key for table in tables), max(table.last_key for table in tables)
 
 

@@ -20,8 +20,8 @@ from flaredb.model.keys import (
 from flaredb.model.region import Region
 from flaredb.store.replicas.bootstrap import read_store_ident
 from flaredb.store.replicas.lifecycle import empty_region, stage_removal
-from flaredb.store.txn.spans import load_spans
-from flaredb.txn.spans import Spans
+from flaredb.store.txn.range_records import load_range_records
+from flaredb.txn.range_records import RangeRecords
 from flaredb.wire.records import StateCorrupted, load_record
 from flaredb.wire.states import ApplyState, decode_hard_state, decode_region
 
@@ -49,7 +49,7 @@ class DiskReplica:
     commit_index: int = 0
     """Entries up to here are committed; later ones may be."""
 
-    spans: Spans | None = None
+    range_records: RangeRecords | None = None
 
 
 def read_replicas(engine: Engine) -> list[DiskReplica]:
@@ -80,7 +80,7 @@ def _read_replica(engine: Engine, store_id: StoreId, region_id: RegionId, data: 
     except StateCorrupted as error:
         replica.damage = str(error)
     try:
-        replica.spans = load_spans(engine, region_id)
+        replica.range_records = load_range_records(engine, region_id)
     except StateCorrupted as error:
         replica.damage = replica.damage or f"its range locks and range tombstones cannot be read: {error}"
     replica.is_installing = engine.get(CF_META, install_key(region_id)) is not None

@@ -80,8 +80,8 @@ class MemoryRaw:
             values = engine.multi_get(DATA_CFS[command.cf], command.keys)
             return [(key, value) for key, value in zip(command.keys, values, strict=True) if value is not None]
         if isinstance(command, Scan):
-            span = (DATA_CFS[command.cf], command.start, command.end or None)
-            return list(engine.scan(*span, reverse=command.reverse, limit=command.limit, keys_only=command.keys_only))
+            bounds = (DATA_CFS[command.cf], command.start, command.end or None)
+            return list(engine.scan(*bounds, reverse=command.reverse, limit=command.limit, keys_only=command.keys_only))
         if isinstance(command, Watch):
             return self._history.read(command)
         assert isinstance(command, Checksum), command

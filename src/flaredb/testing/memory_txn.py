@@ -28,12 +28,12 @@ from flaredb.txn.commands import (
 )
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.decide import decide, ts_read
+from flaredb.txn.range_changes import after_operations, fragmenting
+from flaredb.txn.range_records import NO_RANGE_RECORDS, RangeRecords
+from flaredb.txn.range_view import for_readers, with_ranges
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.reads import read
 from flaredb.txn.rows import encode_key
-from flaredb.txn.span_changes import after_operations, fragmenting
-from flaredb.txn.span_view import for_readers, with_spans
-from flaredb.txn.spans import NO_SPANS, Spans
 from flaredb.txn.taking import with_first_entry
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import lock_on
@@ -50,7 +50,7 @@ class MemoryTransactions:
         """``clock`` returns the seconds that timestamps are made of."""
         self._clock = clock
         self._rows = MemoryRows()
-        self._spans: Spans | None = None
+        self._range_records: RangeRecords | None = None
         self._lock = threading.RLock()
         self._feeds = RegionFeeds(0, count(1))
         self._ticked_ms = 0
@@ -74,7 +74,7 @@ class MemoryTransactions:
             if isinstance(command, ReadCommits):
                 return self._read_commits(command)
             if isinstance(command, ReadCommand):
-                found = read(command, for_readers(self._rows, self._spans, command))
+                found = read(command, for_readers(self._rows, self._range_records, command))
                 if isinstance(found, PairsAnswer) and is_single_read(command):
                     found.is_remembered = has_only_values(found.pairs)
                     found.limit_ts = self._max_ts
@@ -100,7 +100,7 @@ class MemoryTransactions:
         if now_ms - self._ticked_ms >= WAIT_MS:
             self._ticked_ms = now_ms
             feeds.tidy(now_ms)
-        answer = feeds.read(command, with_spans(self._rows, self._spans), now_ms)
+        answer = feeds.read(command, with_ranges(self._rows, self._range_records), now_ms)
         while feeds.scanning:
             feeds.scan_slice()
         return answer
@@ -109,14 +109,14 @@ class MemoryTransactions:
         answer: Any = None
         start: bytes | None = b""
         while start is not None:
-            found = next_slice(command, with_spans(self._rows, self._spans), start, b"")
+            found = next_slice(command, with_ranges(self._rows, self._range_records), start, b"")
             if found.command is not None:
                 answer = self._decide(found.command)
-            start = found.next_start if found.command is None or self._spans is None else start
+            start = found.next_start if found.command is None or self._range_records is None else start
         return answer if answer is not None else self._decide(command)
 
     def _decide(self, command: Any) -> Any:
-        view = with_spans(self._rows, self._spans)
+        view = with_ranges(self._rows, self._range_records)
         if type(command) is ConditionalWrite and command.clauses.take:
             command = with_first_entry(command, view, self._last_ts + 1, ())
         decision = decide(command, view, self._max_ts)
@@ -125,9 +125,12 @@ class MemoryTransactions:
         self._rows.apply(decision.operations)
         for key, value in rows_of_writes(decision.operations, 0):
             self._rows.set(INDEX_CF, key, value)
-        before, self._spans = self._spans, after_operations(self._spans, fragmenting(self._spans) + decision.operations)
+        before, self._range_records = (
+            self._range_records,
+            after_operations(self._range_records, fragmenting(self._range_records) + decision.operations),
+        )
         if self._ticked_ms:
-            self._feeds.note_spans(before, self._spans)
+            self._feeds.note_range_records(before, self._range_records)
             self._feeds.note(decision.operations)
         return decision.answer
 
@@ -135,7 +138,7 @@ class MemoryTransactions:
         encoded = encode_key(key)
         held = [
             lock_on(self._rows, encoded),
-            *(s for s in (self._spans or NO_SPANS).locks() if s.start <= encoded < s.end),
+            *(s for s in (self._range_records or NO_RANGE_RECORDS).locks() if s.start <= encoded < s.end),
         ]
         return any(each is not None and each.start_ts == start_ts for each in held)
 

@@ -13,9 +13,9 @@ from flaredb.model.keys import plain_key_from
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import CheckTxnStatus, CollectGarbage, PessimisticLock, Prewrite, ResolveLock, WriteCommand
 from flaredb.txn.decide import keys_of
+from flaredb.txn.range_records import END, RangeRecord
+from flaredb.txn.range_view import range_records_in
 from flaredb.txn.rows import decode_lock, encode_key
-from flaredb.txn.span_view import spans_in
-from flaredb.txn.spans import END, Span
 from flaredb.txn.view import View
 
 
@@ -24,9 +24,9 @@ def is_within(lock: LockInfo, keys: Prefixes) -> bool:
     return keys.has(lock.key) and keys.has(lock.primary) and keys.first_missing(lock.secondaries) is None
 
 
-def bounds_of(span: Span) -> tuple[bytes, bytes]:
-    """The users' keys [start, end) of a span."""
-    return plain_key_from(span.start), b"" if span.end == END else plain_key_from(span.end)
+def bounds_of(record: RangeRecord) -> tuple[bytes, bytes]:
+    """The users' keys [start, end) of a range record."""
+    return plain_key_from(record.start), b"" if record.end == END else plain_key_from(record.end)
 
 
 def foreign_locks(command: WriteCommand, view: View, writable: Prefixes) -> list[LockInfo]:
@@ -39,9 +39,9 @@ def foreign_locks(command: WriteCommand, view: View, writable: Prefixes) -> list
     else:
         txns = (command.lock_ts if isinstance(command, CheckTxnStatus) else command.start_ts,)
     found = [
-        span.info()
-        for span in spans_in(view).locks()
-        if span.start_ts in txns and not (writable.has(span.primary) and writable.covers(*bounds_of(span)))
+        record.info()
+        for record in range_records_in(view).locks()
+        if record.start_ts in txns and not (writable.has(record.primary) and writable.covers(*bounds_of(record)))
     ]
     if not isinstance(command, Prewrite | PessimisticLock):
         keys = keys_of(command)

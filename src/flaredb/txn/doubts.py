@@ -12,8 +12,8 @@ from flaredb.model.commands import Request
 from flaredb.model.errors import StaleCommand
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, BatchRollback, CheckTxnStatus, Cleanup, ResolveLock, WriteCommand
+from flaredb.txn.range_view import PrewrittenView, RangeView
 from flaredb.txn.rows import decode_lock, encode_key
-from flaredb.txn.span_view import PrewrittenView, SpanView
 from flaredb.txn.status_rule import RowsOf, State, stored_status
 from flaredb.txn.times import is_expired
 from flaredb.txn.view import View
@@ -61,8 +61,8 @@ def doubted_locks(command: WriteCommand, view: View, rows_of: RowsOf) -> list[Lo
 
 
 def _prewritten(view: View, keys: list[bytes], txns: Container[int]) -> list[LockInfo]:
-    if isinstance(view, SpanView):
-        view = PrewrittenView(view.rows, view.spans)
+    if isinstance(view, RangeView):
+        view = PrewrittenView(view.rows, view.range_records)
     rows = view.multi_get("txn-lock", [encode_key(key) for key in keys])
     locks = ((key, decode_lock(row)) for key, row in zip(keys, rows, strict=True) if row is not None)
     return [lock.info(key) for key, lock in locks if lock.start_ts in txns and not lock.is_pessimistic]

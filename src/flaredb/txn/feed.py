@@ -16,6 +16,8 @@ from flaredb.txn.answers import LockInfo
 from flaredb.txn.change_index import last_ts_of, next_period, parse_row_key, period_key
 from flaredb.txn.commands import MAX_TS, Op
 from flaredb.txn.commits import Change, Commits, Position, ReadCommits, behind
+from flaredb.txn.range_records import END, RangeRecords, interval_of
+from flaredb.txn.range_view import RangeView, deletion_of, range_records_in
 from flaredb.txn.rows import (
     LOCK,
     Lock,
@@ -26,8 +28,6 @@ from flaredb.txn.rows import (
     expiry_of,
     has_value,
 )
-from flaredb.txn.span_view import SpanView, deletion_of, spans_in
-from flaredb.txn.spans import END, Spans, interval_of
 from flaredb.txn.versions import lock_on, value_of, version_row
 from flaredb.txn.view import INDEX_CF, View
 
@@ -126,7 +126,7 @@ class Feed:
 
     def fill(self, command: ReadCommits, view: View, backfill: Backfill) -> Iterator[int]:
         """Add the next changes. Yields how many rows it has read; they may change then."""
-        spans, rows = spans_in(view), view.rows if isinstance(view, SpanView) else view
+        records, rows = range_records_in(view), view.rows if isinstance(view, RangeView) else view
         ended, self._ended = self._ended, set()
         low, high = encode_key(self.start), encode_key(self.end) if self.end else b""
         if not self._has_read_locks:
@@ -136,14 +136,14 @@ class Feed:
                     self.note_lock(decode_key(encoded), decode_lock(row))
                 yield SEEK_ROWS + len(page)
         if ended:
-            yield from self._list_deleted(rows, spans, max(self.since, (min(ended), 0, b"")), ended)
+            yield from self._list_deleted(rows, records, max(self.since, (min(ended), 0, b"")), ended)
         if command.after == self.until:
             after = self.read_up_to = self.until
             last_ts = yield from self._look_ahead(rows, low, high, max(command.max_version, after[0]))
             if behind(last_ts) > after:
                 yield from backfill(rows, low, high)
                 yield from self._read_index(rows, low, high, after, last_ts)
-            yield from self._list_deleted(rows, spans, after, None)
+            yield from self._list_deleted(rows, records, after, None)
 
     def _look_ahead(self, rows: View, low: bytes, high: bytes, ts: int) -> Generator[int, None, int]:
         """Raise ``until``. Returns up to which timestamp the index has to be read for that."""
@@ -183,10 +183,10 @@ class Feed:
             if count >= FILL_ENTRIES:
                 self._cut(behind(ts - 1))
 
-    def _list_deleted(self, rows: View, spans: Spans, after: Position, only: set[int] | None) -> Iterator[int]:
+    def _list_deleted(self, rows: View, records: RangeRecords, after: Position, only: set[int] | None) -> Iterator[int]:
         """Add the keys of the range deletes behind a position, or ``only`` of those transactions."""
         count = 0
-        deleted = () if self.with_ranges else spans.deleted_since(*interval_of(self.start, self.end), after[0])
+        deleted = () if self.with_ranges else records.deleted_since(*interval_of(self.start, self.end), after[0])
         for ts, start_ts, low, high in deleted:
             if (ts, start_ts) < after[:2] or (only is not None and start_ts not in only):
                 continue
@@ -194,7 +194,7 @@ class Feed:
             pages = _pages(rows, "txn-latest", first, b"" if high == END else high)
             while (ts, start_ts, decode_key(first)) <= self.until and (page := next(pages, None)):
                 for encoded, row in page:
-                    if (deletion := deletion_of(spans, encoded, row)) and decode_version(deletion)[1:3] == (
+                    if (deletion := deletion_of(records, encoded, row)) and decode_version(deletion)[1:3] == (
                         ts,
                         start_ts,
                     ):
@@ -297,7 +297,7 @@ class Feed:
         answer.next_ts = entries[at][0] if at < len(entries) else 0 if self.until == _ENDLESS else self.until[0]
         self.read_up_to = max(self.read_up_to, answer.reached)
         if command.with_ranges:
-            deleted = spans_in(view).deleted_since(*interval_of(self.start, self.end), command.after[0])
+            deleted = range_records_in(view).deleted_since(*interval_of(self.start, self.end), command.after[0])
             answer.deleted = [
                 (commit_ts, start_ts, decode_key(low), b"" if high == END else decode_key(high))
                 for commit_ts, start_ts, low, high in deleted
@@ -326,15 +326,15 @@ class Feed:
 
     def _below_range_locks(self, command: ReadCommits, view: View, now_ms: int, reported: list[LockInfo]) -> int:
         """The same for the range deletes."""
-        resolved_ts, deleting = command.max_version, spans_in(view).deleting
-        spans = deleting.overlapping(*interval_of(self.start, self.end)) if deleting else []
-        self._range_locks = {span.start_ts: self._range_locks.get(span.start_ts, now_ms) for span in spans}
-        for span in spans:
-            above_ts = max(span.start_ts, command.pushed.get(span.start_ts, 0))
+        resolved_ts, deleting = command.max_version, range_records_in(view).deleting
+        records = deleting.overlapping(*interval_of(self.start, self.end)) if deleting else []
+        self._range_locks = {record.start_ts: self._range_locks.get(record.start_ts, now_ms) for record in records}
+        for record in records:
+            above_ts = max(record.start_ts, command.pushed.get(record.start_ts, 0))
             if above_ts < command.max_version:
                 resolved_ts = min(resolved_ts, above_ts)
-                if now_ms - self._range_locks[span.start_ts] >= LOCK_PATIENCE_MS:
-                    reported.append(span.info())
+                if now_ms - self._range_locks[record.start_ts] >= LOCK_PATIENCE_MS:
+                    reported.append(record.info())
         return resolved_ts
 
     def _lock_of(self, view: View, start_ts: int, txn: _Locked) -> Lock | None:
@@ -370,9 +370,9 @@ def change_at(view: View, position: Position, with_old: bool) -> Change | None:
     """What happened at a position; None if no read can tell, as after the deletion of a key without a value."""
     ts, start_ts, key = position
     encoded = encode_key(key)
-    if start_ts and isinstance(view, SpanView):  # the keys of a range delete, which may be millions, need no seek
+    if start_ts and isinstance(view, RangeView):  # the keys of a range delete, which may be millions, need no seek
         hidden = view.rows.get("txn-latest", encoded)
-        deletion = deletion_of(view.spans, encoded, hidden)
+        deletion = deletion_of(view.range_records, encoded, hidden)
         if deletion is not None and decode_version(deletion)[1:3] == (ts, start_ts):
             old = value_of(view, encoded, hidden) if with_old and has_value(hidden, ts) else None
             return (position, None, old, False, 0) if has_value(hidden, ts) else None

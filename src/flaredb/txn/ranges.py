@@ -8,6 +8,8 @@ from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, Ra
 from flaredb.txn.confined import bounds_of
 from flaredb.txn.garbage import read_rows
 from flaredb.txn.range_garbage import ROWS_MAX, next_range
+from flaredb.txn.range_records import RangeRecord
+from flaredb.txn.range_view import RangeView, range_records_in
 from flaredb.txn.read_leases import is_lease
 from flaredb.txn.rows import (
     SUFFIX_BYTES,
@@ -17,8 +19,6 @@ from flaredb.txn.rows import (
     version_key,
     without_values,
 )
-from flaredb.txn.span_view import SpanView, spans_in
-from flaredb.txn.spans import Span
 from flaredb.txn.view import View
 
 KEYS_MAX = 256
@@ -75,8 +75,10 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes, amon
     is_over = len(rows) < READ_ROWS_MAX and (not rows or row_key == rows[-1][0])
     next_start = None if is_over else row_key + b"\x00"
     if is_over and not keys:
-        spans = (span for span in spans_in(view).locks() if _ends(command, span))
-        keys = [decode_key(span.start) for span in spans if among is None or among.parts_of(*bounds_of(span))][:1]
+        records = (record for record in range_records_in(view).locks() if _ends(command, record))
+        keys = [decode_key(record.start) for record in records if among is None or among.parts_of(*bounds_of(record))][
+            :1
+        ]
     if not keys:
         return Slice(None, next_start)
     if isinstance(command, ResolveLock):
@@ -84,22 +86,22 @@ def next_slice(command: RangeCommand, view: View, start: bytes, end: bytes, amon
     return Slice(PessimisticRollback(command.start_ts, command.for_update_ts, keys), next_start)
 
 
-def _ends(command: ResolveLock | PessimisticRollback, span: Span) -> bool:
-    if is_lease(span):  # it may have to stay, and would be found again and again
+def _ends(command: ResolveLock | PessimisticRollback, record: RangeRecord) -> bool:
+    if is_lease(record):  # it may have to stay, and would be found again and again
         return False
     if isinstance(command, ResolveLock):
-        return span.start_ts in command.txns
-    return span.start_ts == command.start_ts and span.kind != RangeMode.DELETE and command.for_update_ts == MAX_TS
+        return record.start_ts in command.txns
+    return record.start_ts == command.start_ts and record.kind != RangeMode.DELETE and command.for_update_ts == MAX_TS
 
 
 def _garbage(command: CollectGarbage, view: View, start: bytes, end: bytes) -> Slice:
     """Find the keys with versions, rollback records or an expiry up to the safe point, garbage or not."""
-    if isinstance(view, SpanView) and (of_range := next_range(view, command.safe_point)) is not None:
+    if isinstance(view, RangeView) and (of_range := next_range(view, command.safe_point)) is not None:
         count = ROWS_MAX  # so many rows may be read here, and again by the decision
         return Slice(of_range, start, rows=2 * count, old_rows=count)
     found: dict[bytes, int] = {}
     rows, is_over = read_rows(
-        view.rows if isinstance(view, SpanView) else view, "txn-history", start, end, HISTORY_ROWS_MAX
+        view.rows if isinstance(view, RangeView) else view, "txn-history", start, end, HISTORY_ROWS_MAX
     )
     old = version_key(b"", command.safe_point)[1:]  # older timestamps sort behind this one
     for row_key in without_values(rows):

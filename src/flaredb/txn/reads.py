@@ -45,6 +45,8 @@ from flaredb.txn.commands import (
 )
 from flaredb.txn.estimates import Sample, estimate
 from flaredb.txn.lists import Rest, list_entries
+from flaredb.txn.range_records import RangeRecord
+from flaredb.txn.range_view import range_records_in
 from flaredb.txn.read_leases import OFFER_MS, PRIMARY_SUFFIX, UNCHANGED_MS_MIN, is_lease, last_ts_of
 from flaredb.txn.rows import (
     DELETE,
@@ -62,8 +64,6 @@ from flaredb.txn.rows import (
     expiry_of,
     has_value,
 )
-from flaredb.txn.span_view import spans_in
-from flaredb.txn.spans import Span
 from flaredb.txn.times import physical_ms
 from flaredb.txn.versions import long_value, value_of, value_of_lock, version_row
 from flaredb.txn.view import View, first_rows
@@ -239,7 +239,7 @@ def _with_lease(command: KvGet, view: View, encoded: bytes, latest: bytes) -> by
     """A lease is placed only on an unlocked key, and keeps new locks out. So no commit of the key is under way."""
     met = value, commit_ts, _ = _look_up(command, view, command.key, encoded, latest, False)
     primary = command.key + PRIMARY_SUFFIX  # only a lease that was taken for this very key counts
-    locks = spans_in(view).protecting.covering(encoded)
+    locks = range_records_in(view).protecting.covering(encoded)
     ts = max((lock.start_ts for lock in locks if is_lease(lock) and lock.primary == primary), default=0)
     ts = ts if command.version <= last_ts_of(ts) else 0
     due_ms = max(physical_ms(ts) + OFFER_MS, physical_ms(commit_ts) + UNCHANGED_MS_MIN)
@@ -578,7 +578,7 @@ def _scan_lock(command: ScanLock, view: View, region: _Bounds) -> Generator[int,
     answer = ScanLockAnswer([])
     start, end = encoded_bounds(command.start_key, command.end_key, region)
     wanted = command.limit or MAX_TS
-    of_ranges = [span.info() for span in _range_locks(view, start, end) if span.start_ts <= command.max_version]
+    of_ranges = [record.info() for record in _range_locks(view, start, end) if record.start_ts <= command.max_version]
     while len(answer.locks) < wanted:
         rows = list(view.scan("txn-lock", start, end, limit=CHUNK_ROWS))
         for encoded, row in rows:
@@ -595,8 +595,12 @@ def _scan_lock(command: ScanLock, view: View, region: _Bounds) -> Generator[int,
     return answer
 
 
-def _range_locks(view: View, start: bytes, end: bytes | None) -> list[Span]:
-    return [span for span in spans_in(view).locks() if start <= span.start and (end is None or span.start < end)]
+def _range_locks(view: View, start: bytes, end: bytes | None) -> list[RangeRecord]:
+    return [
+        record
+        for record in range_records_in(view).locks()
+        if start <= record.start and (end is None or record.start < end)
+    ]
 
 
 def _one_for_each_key(locks: list[LockInfo]) -> list[LockInfo]:

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
-from flaredb.model.commands import CHANGE_SPANS, DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation
+from flaredb.model.commands import CHANGE_RANGES, DATA_CFS, DELETE, DELETE_RANGE, PUT, Operation
 
 INDEX_CF = "meta"
 """The column family with the index of changes (change_index.py)."""
@@ -74,7 +74,7 @@ class MemoryRows:
                 self.set(cf, key, operation[3])
             elif operation[0] == DELETE:
                 self.set(cf, key, None)
-            elif operation[0] != CHANGE_SPANS:
+            elif operation[0] != CHANGE_RANGES:
                 assert operation[0] == DELETE_RANGE, operation
                 values, keys = self._values[cf], self._keys[cf]
                 at, below = bisect_left(keys, key), bisect_left(keys, operation[3]) if operation[3] else len(keys)

@@ -31,7 +31,7 @@ from typing import Annotated, Any, ClassVar
 import msgspec
 
 from flaredb.model.commands import (
-    CHANGE_SPANS,
+    CHANGE_RANGES,
     COMPARE_AND_SWAP,
     DATA_CFS,
     DELETE,
@@ -124,7 +124,7 @@ class _Modify(_Array, tag=MODIFY):
     ttl_ms: _Count
 
 
-class _ChangeSpans(_Array, tag=CHANGE_SPANS):
+class _ChangeRanges(_Array, tag=CHANGE_RANGES):
     cf: _Cf
     key: bytes
     change: bytes
@@ -132,7 +132,7 @@ class _ChangeSpans(_Array, tag=CHANGE_SPANS):
 
 class _Write(_Array, tag=WRITE):
     version: _Count
-    operations: list[_Put | _Delete | _DeleteRange | _CompareAndSwap | _ChangeSpans]
+    operations: list[_Put | _Delete | _DeleteRange | _CompareAndSwap | _ChangeRanges]
 
 
 class _TimedWrite(_Array, tag=TIMED_WRITE):

@@ -1,8 +1,8 @@
 """Chunks of a snapshot: rows of one column family in key order, as MessagePack.
 
 A snapshot is a sequence of chunks that holds every row of a region, one column family after the other. If the region is
-watched or has spans, these records follow (store/watches/history.py, store/txn/spans.py), as rows of the store's own
-family ``raft``. The stream and the snapshot files add the length and checksum of each chunk.
+watched or has range records, these records follow (store/watches/history.py, store/txn/range_records.py), as rows of
+the store's own family ``raft``. The stream and the snapshot files add the length and checksum of each chunk.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ CHUNK_BYTES_MAX = 16 * MIB
 HISTORY_ROWS = 255
 """Stands in a chunk in place of a column family: the region's history."""
 
-SPANS_ROWS = 254
-"""The same if the region's spans are among these rows."""
+RANGE_RECORD_ROWS = 254
+"""The same if the region's range records are among these rows."""
 
 FRAGMENT_ROWS = 253
-"""The same if the spans are fragmented."""
+"""The same if the range records are fragmented."""
 
-RECORD_ROWS = (FRAGMENT_ROWS, SPANS_ROWS, HISTORY_ROWS)
+RECORD_ROWS = (FRAGMENT_ROWS, RANGE_RECORD_ROWS, HISTORY_ROWS)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(tuple[Annotated[int, msgspec.Meta(ge=0, le=255)], list[tuple[bytes, bytes]]])

@@ -11,16 +11,16 @@ import pytest
 from flaredb import Database
 from flaredb.engine.rocks import open_rocks
 from flaredb.model import commands
-from flaredb.model.keys import install_key, log_key, spans_key
+from flaredb.model.keys import install_key, log_key, range_records_key
 from flaredb.raft import Entry
 from flaredb.store.replicas.bootstrap import create_regions, write_store_ident
 from flaredb.store.watches.gaps import restore_mark
 from flaredb.testing import Cluster
 from flaredb.txn import rows
 from flaredb.txn.commands import Op, RangeMode
+from flaredb.txn.range_changes import Finish, Place, as_operation
+from flaredb.txn.range_records import TOMBSTONE, RangeRecord
 from flaredb.txn.rows import encode_key
-from flaredb.txn.span_changes import Finish, Place, as_operation
-from flaredb.txn.spans import TOMBSTONE, Span
 from flaredb.wire.entries import SPLIT, encode_write
 from flaredb.wire.records import dump_record
 from flaredb.wire.states import encode_log_entry
@@ -148,23 +148,23 @@ def test_the_end_of_the_log_is_applied_in_memory_and_named(export):
     assert export([], "--certain-only", *RAW)[0] == {"a": "1", "b": "1"}
 
 
-def spans(*found):
-    return "raft", spans_key(1), dump_record(list(found))
+def range_records(*found):
+    return "raft", range_records_key(1), dump_record(list(found))
 
 
-DELETING = Span(encode_key(b"k"), encode_key(b"l"), RangeMode.DELETE, 10, primary=b"p")
-DELETED = Span(encode_key(b"k"), encode_key(b"l"), TOMBSTONE, 10, 11)
+DELETING = RangeRecord(encode_key(b"k"), encode_key(b"l"), RangeMode.DELETE, 10, primary=b"p")
+DELETED = RangeRecord(encode_key(b"k"), encode_key(b"l"), TOMBSTONE, 10, 11)
 RESTORED = [(commands.PUT, commands.TXN_LATEST, *version(b"k")[1:])]
 RANGES = {
-    "a tombstone": ([spans(DELETED)], None, ""),
-    "written again": ([spans(DELETED), version(b"k", b"new", 20)], "new", ""),
-    "committed": ([spans(DELETING), COMMITTED], None, ""),
-    "its own put": ([spans(DELETING), lock(b"k", b"p"), COMMITTED], "new", ""),
-    "undecided": ([spans(DELETING), lock(b"p", b"p")], "old", "which would delete it, had not committed"),
-    "protected": ([spans(msgspec.structs.replace(DELETING, kind=RangeMode.EXCLUSIVE)), COMMITTED], "old", ""),
+    "a tombstone": ([range_records(DELETED)], None, ""),
+    "written again": ([range_records(DELETED), version(b"k", b"new", 20)], "new", ""),
+    "committed": ([range_records(DELETING), COMMITTED], None, ""),
+    "its own put": ([range_records(DELETING), lock(b"k", b"p"), COMMITTED], "new", ""),
+    "undecided": ([range_records(DELETING), lock(b"p", b"p")], "old", "which would delete it, had not committed"),
+    "protected": ([range_records(msgspec.structs.replace(DELETING, kind=RangeMode.EXCLUSIVE)), COMMITTED], "old", ""),
     "in the log": (log(*(write(as_operation(each)) for each in (Place(DELETING), Finish(10, 11)))), None, "of a range"),
-    "restored": ([spans(DELETED), *log(write(*RESTORED, restore_mark(RESTORED)))], "old", ": k"),
-    "damaged": ([("raft", spans_key(1), b"damaged")], "old", "range tombstones cannot be read"),
+    "restored": ([range_records(DELETED), *log(write(*RESTORED, restore_mark(RESTORED)))], "old", ": k"),
+    "damaged": ([("raft", range_records_key(1), b"damaged")], "old", "range tombstones cannot be read"),
 }
 
 
@@ -176,8 +176,8 @@ def test_range_deletes_are_judged(stored, value, doubt, export):
     assert doubt in said if doubt else not said
 
 
-def test_the_spans_of_a_replica_are_counted(export, tmp_path):
-    export([spans(DELETING, DELETED, msgspec.structs.replace(DELETED, start_ts=20, commit_ts=21))])
+def test_the_range_records_of_a_replica_are_counted(export, tmp_path):
+    export([range_records(DELETING, DELETED, msgspec.structs.replace(DELETED, start_ts=20, commit_ts=21))])
     (shown,) = json.loads(run("disk", "regions", str(tmp_path / "store"), "-o", "json").out)["regions"]
     assert (shown["range_locks"], shown["range_tombstones"]) == (1, 2)
 

@@ -42,12 +42,12 @@ def engine(tmp_path):
     engine.close()
 
 
-def delete(engine, keys=(), span=None):
+def delete(engine, keys=(), bounds=None):
     batch = engine.batch()
     for key in keys:
         batch.delete(CF_DEFAULT, key)
-    if span:
-        batch.delete_range(CF_DEFAULT, *span)
+    if bounds:
+        batch.delete_range(CF_DEFAULT, *bounds)
     engine.write(batch)
     engine.sync()
 
@@ -75,7 +75,7 @@ async def shrunk(engine, size_bytes):
 @pytest.mark.parametrize("by_range", [False, True])
 async def test_space_comes_back(engine, tmp_path, by_range, restart):
     if by_range:
-        delete(engine, span=(KEYS[20], KEYS[380]))
+        delete(engine, bounds=(KEYS[20], KEYS[380]))
     else:
         delete(engine, KEYS[20:380])
     if restart:
@@ -125,7 +125,7 @@ def polls(monkeypatch):
 async def test_rows_that_a_snapshot_holds_are_tried_ever_more_rarely_and_go_after_it(engine, polls):
     async with running(engine):
         with engine.snapshot() as snapshot:
-            delete(engine, span=(b"", None))
+            delete(engine, bounds=(b"", None))
             await until(lambda: len(polls.examined) >= 4)
             assert [later - earlier for earlier, later in pairwise(polls.examined[:4])] == [2, 4, 8]
             assert snapshot.get(CF_DEFAULT, KEYS[0])
@@ -150,7 +150,7 @@ async def test_a_long_pause_ends_when_many_rows_are_deleted(engine, polls, monke
     async with running(engine):
         await until(lambda: polls.examined)
         if how == "as a range":
-            delete(engine, span=(KEYS[20], KEYS[380]))
+            delete(engine, bounds=(KEYS[20], KEYS[380]))
         elif how == "one by one":
             delete(engine, KEYS[20:380])
         await shrunk(engine, 2 * MIB)
@@ -182,7 +182,7 @@ async def test_a_long_pause_goes_on_through_a_few_deletes(engine, polls, monkeyp
 @pytest.fixture
 def purges(engine, monkeypatch):
     asked, purge = [], RocksEngine.purge
-    monkeypatch.setattr(RocksEngine, "purge", lambda self, *span: (asked.append(span), purge(self, *span)))
+    monkeypatch.setattr(RocksEngine, "purge", lambda self, *bounds: (asked.append(bounds), purge(self, *bounds)))
     return asked
 
 
@@ -221,10 +221,10 @@ async def test_no_compaction_begins_that_could_fill_the_disk(engine, purges, dis
 @pytest.mark.thorough
 async def test_deleted_rows_need_no_room_unless_a_snapshot_shows_them(engine, purges, disk):
     with engine.snapshot():
-        delete(engine, span=(b"", None))
+        delete(engine, bounds=(b"", None))
         leave_room(disk, engine, MIB // 16)
         await look_once(engine)
-        assert not [span for span in purges if span[1] < KEYS[-60]]
+        assert not [bounds for bounds in purges if bounds[1] < KEYS[-60]]
     await look_once(engine)
     assert engine.stats()["sst_bytes"] < MIB
 

@@ -6,7 +6,7 @@ import pytest
 
 from flaredb.model.commands import PUT, TXN_LATEST, TxnRead, Write
 from flaredb.store.reads import skipping, sparse_ranges
-from flaredb.txn import reads, rows, spans
+from flaredb.txn import range_records, reads, rows
 from flaredb.txn.commands import KvBatchGet, KvScan, RangeMode, ResolveLock
 from tests.marks import nightly_after
 from tests.store.txn.rig import write
@@ -28,7 +28,7 @@ def put_random(rig, rng, count):
 @pytest.mark.parametrize("old", [600, 3_000])
 def test_a_refilled_table_is_scanned_without_its_former_rows(old, monkeypatch):
     monkeypatch.setattr(sparse_ranges, "LIVE_MAX", 128)
-    monkeypatch.setattr(spans, "WRITTEN_MAX", 1)
+    monkeypatch.setattr(range_records, "WRITTEN_MAX", 1)
     rig, rng, read = filled(), Random(1), []
     put_random(rig, rng, old)
     delete_range(rig)
@@ -49,7 +49,7 @@ def test_a_refilled_table_is_scanned_without_its_former_rows(old, monkeypatch):
 
 
 def test_rows_that_a_restore_uncovers_are_not_skipped(monkeypatch):
-    monkeypatch.setattr(spans, "WRITTEN_MAX", 1)
+    monkeypatch.setattr(range_records, "WRITTEN_MAX", 1)
     rig = filled()
     keys = sorted([b"k1", b"k2", b"k3", *put_random(rig, Random(1), 100)])
     delete_range(rig)
@@ -65,8 +65,8 @@ def test_rows_that_a_restore_uncovers_are_not_skipped(monkeypatch):
 @pytest.mark.parametrize("seed", nightly_after(1, range(6)))
 def test_random_histories(seed, monkeypatch):
     for module, name, value in [
-        (spans, "WRITTEN_MAX", 3),
-        (spans, "SKIPPED_FENCES_MAX", 2),
+        (range_records, "WRITTEN_MAX", 3),
+        (range_records, "SKIPPED_FENCES_MAX", 2),
         (sparse_ranges, "LIVE_MAX", 8),
         (sparse_ranges, "END_KEYS", 2),
         (sparse_ranges, "GONE_MAX", 30),

@@ -12,7 +12,7 @@ from flaredb.server.peers.snapshot_limits import SnapshotLimits
 from flaredb.server.store.snapshots import StoreSnapshots
 from flaredb.store.messages import SnapshotArriving, SnapshotReceived, SnapshotSent
 from flaredb.store.snapshots import install
-from flaredb.store.txn.spans import load_spans
+from flaredb.store.txn.range_records import load_range_records
 from flaredb.wire.snapshots import encode_chunk
 from tests.store.harness import cut_chunks
 from tests.store.kept_snapshots import KeptSnapshot
@@ -239,10 +239,10 @@ def test_the_records_of_range_deletes_wait_for_the_installation():
     transfer = Transfer(rig, lambda: rig.order(1, ChangePeers((PeerChange(LEARNER, new),))))
     transfer.arrive()
     assert transfer.head_start.written_bytes(R1)
-    assert (load_spans(node.engine, 1), node.store.has_work()) == (None, False)
+    assert (load_range_records(node.engine, 1), node.store.has_work()) == (None, False)
     transfer.end()
     transfer.check_caught_up(new)
-    assert load_spans(node.engine, 1).all() == load_spans(rig.leader.engine, 1).all() != []
+    assert load_range_records(node.engine, 1).all() == load_range_records(rig.leader.engine, 1).all() != []
 
 
 @pytest.mark.parametrize("keys", [[b"z", b"y"], [b"a"]], ids=["in a chunk", "between chunks"])

@@ -15,8 +15,8 @@ from flaredb.model.orders import ChangeKind
 from flaredb.model.region import Peer
 from flaredb.store.txn import deciding
 from flaredb.store.txn.latches import Latches, Pending
+from flaredb.store.txn.range_records import load_range_records
 from flaredb.store.txn.region_txns import RETURN_MS
-from flaredb.store.txn.spans import load_spans
 from flaredb.txn import rows
 from flaredb.txn.answers import Deadlock, Locked
 from flaredb.txn.commands import (
@@ -76,9 +76,9 @@ def seen(rig, ts=0):
     return found
 
 
-def spans_of_replicas(rig, region_id=1):
+def range_records_of_replicas(rig, region_id=1):
     replicas = (node.store.peers[region_id] for node in rig.live() if region_id in node.store.peers)
-    return [replica.spans and replica.spans.all() for replica in replicas]
+    return [replica.range_records and replica.range_records.all() for replica in replicas]
 
 
 def test_tombstones_last_through_splits_merges_and_restarts():
@@ -112,7 +112,7 @@ def test_a_snapshot_carries_them():
     rig.run_until(lambda: 1 not in rig.nodes[follower.store_id].store.peers)
     rig.change(1, (ChangeKind.ADD_LEARNER_NODE, Peer(900, follower.store_id)))
     rig.await_caught_up(1, Peer(900, follower.store_id))
-    first, *others = spans_of_replicas(rig)
+    first, *others = range_records_of_replicas(rig)
     assert first
     assert others == [first, first]
 
@@ -123,7 +123,9 @@ def test_garbage_collection_frees_the_rows_on_all_replicas_and_is_no_gap_for_wat
     safe_point = rig.take_ts()
     rig.put(b"k2")
     raise_safe_point(rig, safe_point)
-    rig.run_until(lambda: not any(spans_of_replicas(rig)) and not any(rig.rows(n, "txn-history") for n in (1, 2, 3)))
+    rig.run_until(
+        lambda: not any(range_records_of_replicas(rig)) and not any(rig.rows(n, "txn-history") for n in (1, 2, 3))
+    )
     assert [len(rig.rows(store, "txn-latest")) for store in (1, 2, 3)] == [3, 3, 3]
     assert keys(read(rig, rig.region, safe_point)) == [b"k2"]
 
@@ -163,7 +165,7 @@ def test_a_range_delete_sees_the_commands_that_came_just_before_it():
     outside, first, second = map(rig.answered, asked)
     assert (outside.errors, first.errors, second.errors[0].lock.start_ts) == ([], [], ts)
     rig.run_for(100)
-    assert all(spans_of_replicas(rig))
+    assert all(range_records_of_replicas(rig))
 
 
 def test_waiters_for_keys_and_ranges_are_served_oldest_first():
@@ -216,7 +218,7 @@ def test_a_range_that_was_given_up_is_not_granted_later():
     rig.do(release(holder))
     assert rig.answered(token).errors
     rig.run_for(100)
-    assert not any(spans_of_replicas(rig))
+    assert not any(range_records_of_replicas(rig))
 
 
 def test_it_is_refused_beyond_the_region():
@@ -260,7 +262,7 @@ def test_garbage_collection_waits_while_its_entries_are_dropped(monkeypatch):
         raise_safe_point(rig, rig.take_ts())
         rig.run_for(200)
     assert 1 <= len(dropped) < 5
-    rig.run_until(lambda: not any(spans_of_replicas(rig)), 20_000)
+    rig.run_until(lambda: not any(range_records_of_replicas(rig)), 20_000)
 
 
 @pytest.mark.parametrize("writer", [lambda ts: prewrite(ts, b"k1", try_one_pc=True, may_wait=True), lock_range])
@@ -305,7 +307,7 @@ def test_a_transaction_gives_up_in_the_step_that_grants_its_range():
 def test_tombstones_that_0_4_has_stored_as_a_list_become_fragments_with_the_next_range_delete(monkeypatch):
     rig = Rig()
     with monkeypatch.context() as patch:
-        patch.setattr("flaredb.store.txn.deciding.fragmenting", lambda _spans: [])
+        patch.setattr("flaredb.store.txn.deciding.fragmenting", lambda _range_records: [])
         rig.put(b"k1", b"k2")
         delete_range(rig)
         rig.put(b"k1")
@@ -313,12 +315,12 @@ def test_tombstones_that_0_4_has_stored_as_a_list_become_fragments_with_the_next
     rig.leader = rig.await_leader(1)
     rig.put(b"a")
     assert seen(rig) == [b"a", b"k1"]
-    assert not any(load_spans(node.engine, 1).is_fragmented for node in rig.live())
+    assert not any(load_range_records(node.engine, 1).is_fragmented for node in rig.live())
     ts = rig.take_ts()
     assert not rig.do(lock_range(ts, b"x", b"y", RangeMode.DELETE)).errors
     assert rig.do(write(ResolveLock({ts: rig.take_ts()}))).error is None
     rig.run_for(200)
-    assert all(load_spans(node.engine, 1).is_fragmented for node in rig.live())
+    assert all(load_range_records(node.engine, 1).is_fragmented for node in rig.live())
     assert seen(rig) == [b"a", b"k1"]
 
 
@@ -326,4 +328,4 @@ def test_locks_that_protect_need_no_fragments():
     rig = filled()
     assert not rig.do(lock_range(rig.take_ts())).errors
     rig.put(b"a")
-    assert not load_spans(rig.leader.engine, 1).is_fragmented
+    assert not load_range_records(rig.leader.engine, 1).is_fragmented

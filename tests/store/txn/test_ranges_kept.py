@@ -1,4 +1,4 @@
-"""Spans through restores, recovery and comparisons, and that no record of them outlives its rows.
+"""RangeRecords through restores, recovery and comparisons, and that no record of them outlives its rows.
 
 See docs/design/txn.md#ranges.
 """
@@ -6,7 +6,7 @@ See docs/design/txn.md#ranges.
 from flaredb.model.commands import PUT, TXN_LATEST, TxnDelete, Write
 from flaredb.model.orders import ChangeKind
 from flaredb.store.replicas.comparison import StartComparison
-from flaredb.store.txn.spans import load_spans, stage_spans
+from flaredb.store.txn.range_records import load_range_records, stage_range_records
 from flaredb.txn import rows
 from flaredb.txn.commands import CheckTxnStatus, RangeMode, ResolveLock
 from flaredb.txn.rows import encode_key
@@ -54,11 +54,11 @@ def test_the_last_replica_keeps_them():
     prewrite_range(rig)
     rig.run_for(300)
     last = follower_of(rig)
-    before, gone = last.store.peers[1].spans.all(), [store for store in rig.nodes if store != last.id]
+    before, gone = last.store.peers[1].range_records.all(), [store for store in rig.nodes if store != last.id]
     for store in gone:
         rig.crash(store)
     force(rig, last, gone)
-    assert rig.await_leader(1).store.peers[1].spans.all() == before
+    assert rig.await_leader(1).store.peers[1].range_records.all() == before
 
 
 def test_a_removed_replica_leaves_no_record():
@@ -66,26 +66,26 @@ def test_a_removed_replica_leaves_no_record():
     delete_range(rig)
     rig.run_for(300)
     node = follower_of(rig)
-    assert load_spans(node.engine, 1)
+    assert load_range_records(node.engine, 1)
     rig.change(1, (ChangeKind.REMOVE_NODE, rig.region.peer_on(node.id)))
     rig.run_until(lambda: 1 not in node.store.peers)
-    assert load_spans(node.engine, 1) is None
+    assert load_range_records(node.engine, 1) is None
 
 
-def test_a_snapshot_without_spans_replaces_those_of_a_replica():
+def test_a_snapshot_without_range_records_replaces_those_of_a_replica():
     rig = filled()
     ts = prewrite_range(rig)
-    stale, node = rig.leader.store.peers[1].spans, follower_of(rig)
+    stale, node = rig.leader.store.peers[1].range_records, follower_of(rig)
     rig.do(write(ResolveLock({ts: rig.take_ts()})))
     rig.do(TxnDelete(b"", b""))
     rig.leader.store.read_times.learn_safe_point(rig.take_ts())
-    rig.run_until(lambda: rig.leader.store.peers[1].spans is None and node.store.peers[1].spans is None)
+    rig.run_until(lambda: rig.leader.store.peers[1].range_records is None and node.store.peers[1].range_records is None)
     batch = node.engine.batch()
-    node.store.peers[1].spans = stage_spans(1, None, stale, batch)
+    node.store.peers[1].range_records = stage_range_records(1, None, stale, batch)
     node.engine.write(batch)
     ask(rig, node, RebuildReplica(1, rig.region.peer_on(node.id).id, "a test"))
     rig.run_until(lambda: node.store.peers[1].install is None)
-    assert (load_spans(node.engine, 1), node.store.peers[1].spans) == (None, None)
+    assert (load_range_records(node.engine, 1), node.store.peers[1].range_records) == (None, None)
 
 
 def test_replicas_compare_equal_records():
@@ -98,5 +98,5 @@ def test_replicas_compare_equal_records():
     prewrite_range(rig)
     ask(rig, rig.leader, StartComparison(1))
     rig.run_until(lambda: all(node.store.region_views.of(1) for node in rig.live()))
-    (record,) = {node.store.region_views.of(1).spans for node in rig.live()}
+    (record,) = {node.store.region_views.of(1).range_records for node in rig.live()}
     assert record

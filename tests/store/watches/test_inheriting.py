@@ -6,9 +6,9 @@ import pytest
 
 from flaredb.model.commands import PUT, Write
 from flaredb.model.watch import WAS_PUT
-from flaredb.store.watches import spans
+from flaredb.store.watches import position_map
 from flaredb.store.watches.changes import NO_OLD_VALUES, TOO_OLD
-from flaredb.store.watches.spans import Spans, covering
+from flaredb.store.watches.position_map import PositionMap, covering
 from tests.store.harness import CONFIG, Cluster, region
 from tests.store.ranges.test_merge import LEFT, RIGHT, merge, merged_everywhere, two_regions
 from tests.store.watches.test_watch import ask, begin, seen, watch
@@ -103,10 +103,10 @@ def test_a_waiting_watch_is_moved_on_before_its_position_is_dropped():
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_spans_never_promise_more_than_is_kept(seed, monkeypatch):
-    for name, small in (("SPANS_MAX", 6), ("GROUPS_MAX", 3), ("BOUND_BYTES_MAX", 2)):
-        monkeypatch.setattr(spans, name, small)
-    rng, since, dropped = random.Random(seed), Spans([(b"", (0, 0, 0))]), {}
+def test_a_position_map_never_promises_more_than_is_kept(seed, monkeypatch):
+    for name, small in (("SEGMENTS_MAX", 6), ("GROUPS_MAX", 3), ("BOUND_BYTES_MAX", 2)):
+        monkeypatch.setattr(position_map, name, small)
+    rng, since, dropped = random.Random(seed), PositionMap([(b"", (0, 0, 0))]), {}
     for index in range(1, 100):
         keys = [bytes(rng.choices(b"\x00a\xff", k=rng.randrange(5))) for _ in range(rng.randrange(6))]
         since.raise_to((1, index, 0), covering(keys))

@@ -11,7 +11,7 @@ import click
 from msgspec.structs import replace
 
 from flaredb.backup.as_of import shown_time
-from flaredb.backup.choice import has_hole_after, shown_histories, span_of
+from flaredb.backup.choice import has_hole_after, period_of, shown_histories
 from flaredb.backup.gaps import shown_gap
 from flaredb.backup.manifest import BackupDamaged, Chunk, Manifest, backup_ids, find_backup
 from flaredb.backup.plan import RestorePlan, read_plan
@@ -34,8 +34,8 @@ def list_backups(session: Session, place: str) -> None:
     """List the backups in PLACE, oldest first, and the periods that "restore --as-of" can restore."""
     storage = open_storage(place)
     plan = read_plan(storage)
-    spans = [(window, span_of(storage, window)) for window in plan.windows]
-    span_by_id = {base.id: span for window, span in spans for base in window.bases}
+    periods = [(window, period_of(storage, window)) for window in plan.windows]
+    period_by_id = {base.id: period for window, period in periods for base in window.bases}
     table = Table(
         [
             Column("id"),
@@ -64,19 +64,19 @@ def list_backups(session: Session, place: str) -> None:
             ]
         )
         raw.append(_summary(manifest) | {"branch": plan.histories[backup_id].branch})
-        if span := span_by_id.get(backup_id):
-            raw[-1] |= {"window_from": span[0], "window_to": span[1]}
+        if period := period_by_id.get(backup_id):
+            raw[-1] |= {"window_from": period[0], "window_to": period[1]}
     branches = {backup_id: str(each.branch) for backup_id, each in plan.histories.items()}
     has_fork = any(each.branch for each in plan.histories.values())
-    if (spans or has_fork) and chosen(session.form) == "tsv":
+    if (periods or has_fork) and chosen(session.form) == "tsv":
         table.columns = [*table.columns, Column("window from"), Column("window to")]
-        table.rows = [[*row, *span_by_id.get(row[0], ("", ""))] for row in table.rows]
-    elif spans:
+        table.rows = [[*row, *period_by_id.get(row[0], ("", ""))] for row in table.rows]
+    elif periods:
         lines = [
             f"Window of cluster {window.cluster_id}"
             + f", branch {branches[window.bases[0].id]}" * has_fork
             + f": {since} to {until}"
-            for window, (since, until) in spans
+            for window, (since, until) in periods
         ]
         has_raw = any(each.has_raw for each in plan.backups.values())
         raw_note = " Raw data is only in the periodic backups." * has_raw

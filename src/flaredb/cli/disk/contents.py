@@ -14,15 +14,15 @@ from flaredb.model.keys import (
     log_key,
     plain_key_from,
     raft_range,
-    span_rows_range,
+    range_record_rows,
 )
 from flaredb.model.region import Region, ranges_overlap
 from flaredb.store.expiry.rows import decode_expiry
 from flaredb.store.offline import DiskReplica, read_replicas
 from flaredb.store.salvage.committed import Found, committed_values
 from flaredb.store.salvage.log_tail import Tail, replay
-from flaredb.store.txn.spans import load_spans
-from flaredb.txn.spans import Spans
+from flaredb.store.txn.range_records import load_range_records
+from flaredb.txn.range_records import RangeRecords
 from flaredb.txn.view import Overlay
 from flaredb.wire.records import load_record
 from flaredb.wire.states import ApplyState
@@ -56,24 +56,27 @@ class Contents:
         if self.lost_records:
             unlisted = sorted({*self._region_ids()} - {replica.region_id for replica in self.replicas})
             self.replicas += [
-                DiskReplica(each, damage=self.lost_records, spans=load_spans(engine, each)) for each in unlisted
+                DiskReplica(each, damage=self.lost_records, range_records=load_range_records(engine, each))
+                for each in unlisted
             ]
         self.tails: dict[RegionId, Tail] = {}
         """Of the replicas that are whole."""
         self._whole: list[Region] = []
-        spans: list[Spans | None] = []
+        range_records: list[RangeRecords | None] = []
         for replica in self.replicas:
             region_id, applied = replica.region_id, apply_state_key(replica.region_id)
             replica.damage = self._damage_in(applied, applied + b"\0") or replica.damage
             if replica.region is None or replica.damage or replica.is_installing:
-                spans.append(replica.spans)
+                range_records.append(replica.range_records)
                 continue
             self._whole.append(replica.region)
             tail = self.tails[region_id] = replay(engine, replica, self.rows, is_certain_only)
-            spans.append(tail.spans)
+            range_records.append(tail.range_records)
             unapplied = log_key(region_id, replica.applied_index + 1)
-            tail.damage = tail.damage or self._damage_in(unapplied, span_rows_range(region_id)[1])
-        self._spans = Spans([span for some in spans if some is not None for span in some.all()])
+            tail.damage = tail.damage or self._damage_in(unapplied, range_record_rows(region_id)[1])
+        self._range_records = RangeRecords(
+            [record for some in range_records if some is not None for record in some.all()]
+        )
 
     def raw(self, cf: str, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes, int | None]]:
         """Key, value and expiry time of raw rows, including those that have expired."""
@@ -86,7 +89,7 @@ class Contents:
 
     def transactional(self, start: bytes, end: bytes | None) -> Iterator[Found]:
         """The keys of the database."""
-        return committed_values(self.rows, self._spans, self._whole, start, end)
+        return committed_values(self.rows, self._range_records, self._whole, start, end)
 
     def uncovered(self) -> Iterator[tuple[bytes, bytes]]:
         """The ranges without a whole replica."""

@@ -68,8 +68,8 @@ def _raw(replica: DiskReplica) -> dict[str, object]:
         "applied_index": replica.applied_index,
         "is_installing": replica.is_installing,
         "damage": replica.damage,
-        "range_locks": len(replica.spans.locks()) if replica.spans else 0,
-        "range_tombstones": len(list(replica.spans.tombstones)) if replica.spans else 0,
+        "range_locks": len(replica.range_records.locks()) if replica.range_records else 0,
+        "range_tombstones": len(list(replica.range_records.tombstones)) if replica.range_records else 0,
     }
 
 

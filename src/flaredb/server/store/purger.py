@@ -32,7 +32,7 @@ class Purger:
             return
         start, end = order.start, order.end
         if order.place is not None:
-            start, end = self._engine.span_to_purge(order.cf, start, end, order.place)
+            start, end = self._engine.range_to_purge(order.cf, start, end, order.place)
         if self._engine.make_room_to_purge(order.cf, start, end):
             self._waiting.add(order)
             self._thread.submit(self._purge, order, start, end)

@@ -25,7 +25,7 @@ from flaredb.engine.rocks_space import FILES_BYTES
 from flaredb.engine.rocks_tables import (
     Table,
     alive_bytes,
-    compacted_span,
+    compacted_range,
     deleted_ends,
     in_runs,
     is_wasteful,
@@ -258,10 +258,10 @@ class Reclaimer:
             if self._store is not None:
                 await self._drop_logs(self._store)
             await self._flush()
-            left = [(cf, *span) for cf in ALL_CFS for span in self._spans(cf)]
+            left = [(cf, *part) for cf in ALL_CFS for part in self._parts(cf)]
             while left:
-                lacking = {span: await self._compact_if_room(*span) for span in left}
-                left = [span for span in left if lacking[span]]
+                lacking = {part: await self._compact_if_room(*part) for part in left}
+                left = [part for part in left if lacking[part]]
                 self._lacking_bytes = max(lacking.values())
                 if len(left) == len(lacking):
                     return
@@ -282,7 +282,7 @@ class Reclaimer:
             if time.perf_counter() - began_s > DROP_SLICE_SECONDS:
                 began_s = await self._rest(began_s)
 
-    def _spans(self, cf: str) -> list[tuple[bytes, bytes | None]]:
+    def _parts(self, cf: str) -> list[tuple[bytes, bytes | None]]:
         """All keys of a column family that has files, cut so that each piece is a short compaction."""
         tables = self._engine.tables(cf)
         if not tables:
@@ -300,7 +300,7 @@ class Reclaimer:
             # Deleted rows are not written again, unless a snapshot shows them.
             with (
                 self._reporting_damage(),
-                closing(self._engine.range_reader(*compacted_span(tables, start, end))) as rows,
+                closing(self._engine.range_reader(*compacted_range(tables, start, end))) as rows,
             ):
                 counting = self._thread.submit(alive_bytes, rows, cf, room_bytes)
                 try:

@@ -163,7 +163,7 @@ class ReplicaChecks:
     async def _sum(self, view: RegionView) -> int:
         """Read all rows of a view at the limited pace. Errors: EngineError."""
         loop = asyncio.get_running_loop()
-        checksum = crc32(view.spans)  # 0 without spans, as in stores that know none
+        checksum = crc32(view.range_records)  # 0 without range records, as in stores that know none
         for cf, name in enumerate(DATA_CFS):
             while page := await loop.run_in_executor(self._thread, _read_page, view, cf, name):
                 checksum = crc32(page, checksum)

@@ -52,7 +52,7 @@ class Convergence:
             self._await_expiry()
         self._await_convergence(limit_us + 10 * SECOND)
         self._compare_rows()
-        self.cluster.spans.compare()
+        self.cluster.range_records.compare()
         self._await_watchers()
 
     def _await_convergence(self, limit_us: int) -> None:

@@ -28,7 +28,7 @@ from flaredb.store.txn.safe_point import load_safe_point
 from flaredb.txn import rows
 from flaredb.txn.change_index import parse_row_key, period_key
 from flaredb.txn.commands import MAX_TS, CollectGarbage
-from flaredb.txn.spans import END, outside
+from flaredb.txn.range_records import END, outside
 
 if TYPE_CHECKING:
     from flaredb.sim.machines.cluster import SimCluster

@@ -307,9 +307,9 @@ def _end(op: Operation) -> int:
 
 def _show(op: Operation) -> str:
     who = f"{op.client}: " if op.client else ""
-    span = f"from {op.invoked} to {'?' if op.returned is None else op.returned}"
+    period = f"from {op.invoked} to {'?' if op.returned is None else op.returned}"
     if op.kind is Kind.READ:
-        return f"{who}a read {span} saw {op.value!r}"
+        return f"{who}a read {period} saw {op.value!r}"
     if op.kind is Kind.WRITE:
-        return f"{who}a write {span} set {op.value!r}"
-    return f"{who}a swap {span} found {op.expected!r} and set {op.value!r}"
+        return f"{who}a write {period} set {op.value!r}"
+    return f"{who}a swap {period} found {op.expected!r} and set {op.value!r}"

@@ -79,15 +79,16 @@ class RangeClients:
                 raise Violation(f"ranges: {violation}")
 
     def check_collected(self) -> None:
-        """No range stays locked, and garbage collection removes all spans and changes no row. Errors: Violation."""
+        """No range stays locked, and garbage collection removes all range records and changes no row. Errors:
+        Violation."""
         cluster, world = self._cluster, self._world
         if not self._attempts:
             return
         end_us = world.now_us + SETTLE_SECONDS * SECOND
-        while left := cluster.spans.left(locks_only=not cluster.options.workload.collects_garbage):
+        while left := cluster.range_records.left(locks_only=not cluster.options.workload.collects_garbage):
             if world.now_us >= end_us:
                 raise Violation(f"{left} stays for {SETTLE_SECONDS} s after all clients have ended")
-            if cluster.spans.left(locks_only=True):
+            if cluster.range_records.left(locks_only=True):
                 self._settle("unlocked", _finish_others)
             world.run_until(world.now_us + POLL_US)
         self.check()

@@ -27,8 +27,8 @@ from flaredb.txn.change_index import (
     rows_of_writes,
 )
 from flaredb.txn.garbage import Rows, read_rows
+from flaredb.txn.range_records import END, Interval, joined, outside
 from flaredb.txn.rows import SUFFIX_BYTES, decode_version, expiry_of, is_expiring_row, records_of
-from flaredb.txn.spans import END, Interval, joined, outside
 from flaredb.txn.view import View
 from flaredb.wire.records import dump_record, load_record
 

@@ -11,7 +11,7 @@ from flaredb.model.region import Region
 from flaredb.store.index.change_index import ChangeIndex
 from flaredb.txn.change_index import CopiedVersions
 from flaredb.txn.garbage import Rows
-from flaredb.txn.spans import END
+from flaredb.txn.range_records import END
 
 
 class IndexedCopy:

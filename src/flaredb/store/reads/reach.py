@@ -65,9 +65,9 @@ class Reach:
             return False
         if peer.stats.is_damaged or (peer.region.merge is not None and peer.region.merge.role is MergeRole.SOURCE):
             return False
-        if (spans := peer.spans) is not None:  # the read sees only the range deletes of its own region
+        if (range_records := peer.range_records) is not None:  # the read sees only the range deletes of its own region
             bounds = encode_key(low), encode_key(high)
-            if any(spans.tombstones.find(*bounds)) or spans.deleting.overlapping(*bounds):
+            if any(range_records.tombstones.find(*bounds)) or range_records.deleting.overlapping(*bounds):
                 return False
         if not store.pd_time.answered(store.pd_time.request_once(peer)):  # its time and safe point, as leader
             return False

@@ -11,9 +11,9 @@ from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.sparse_ranges import LIVE_MAX, SparseFamily, SparseRange, SparseRanges
 from flaredb.store.reads.value_cursor import SCAN_ROWS_MIN, VALUE_BYTES_MAX, ValueCursor
 from flaredb.txn import reads
+from flaredb.txn.range_records import RangeRecords
+from flaredb.txn.range_view import deleted_at
 from flaredb.txn.rows import DELETE, PUT, gone_since
-from flaredb.txn.span_view import deleted_at
-from flaredb.txn.spans import Spans
 from flaredb.txn.view import Ranges, RangesView, Rows
 
 TRACES_MAX = 64
@@ -39,7 +39,7 @@ class SkippingView(RangesView):
         "_is_kept",
         "_known",
         "_open",
-        "_spans",
+        "_range_records",
         "_sparse",
         "_ts",
         "_values",
@@ -53,14 +53,14 @@ class SkippingView(RangesView):
         engine_view: EngineView,
         sparse: SparseRanges,
         ts: int,
-        spans: Callable[[], Spans | None],
+        range_records: Callable[[], RangeRecords | None],
         version: int = 0,
     ) -> None:
-        """``spans`` tells those of the region at present. A row that a tombstone hides counts as deleted.
+        """``range_records`` tells those of the region at present. A row that a tombstone hides counts as deleted.
 
         ``version`` is MAX_TS for a read that sees all deletes, and goes by ``ts`` only for expiry.
         """
-        self._spans = spans
+        self._range_records = range_records
         self._engine = engine
         self._engine_view = engine_view
         self._sparse = sparse
@@ -192,8 +192,8 @@ class SkippingView(RangesView):
         return rows
 
     def _shown(self, rows: Rows) -> Rows:
-        spans = self._spans()
-        return rows if spans is None else deleted_at(spans, rows, self._version)
+        range_records = self._range_records()
+        return rows if range_records is None else deleted_at(range_records, rows, self._version)
 
     def _explore_again(self, start: bytes, end: bytes, reverse: bool, limit: int) -> None:
         """Remember a piece that is sparse in the snapshot, as it is now."""

@@ -30,8 +30,8 @@ from flaredb.store.reads.sparse_ranges import SparseRanges
 from flaredb.store.replicas.peer import Peer
 from flaredb.txn.answers import Abort, PairsAnswer
 from flaredb.txn.commands import CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock
+from flaredb.txn.range_view import for_readers
 from flaredb.txn.reads import QuickStep, encoded_bounds, judged_at, read_slices
-from flaredb.txn.span_view import for_readers
 from flaredb.wire.crc64 import crc64_xz
 
 Row = tuple[bytes, bytes]
@@ -166,12 +166,16 @@ class ReadJob:
         view = scanned = None
         if isinstance(asked, KvScan | RangeQuery | ScanLock):
             ts, version = (0, 0) if isinstance(asked, ScanLock) else (judged_at(asked), asked.version)
-            view = SkippingView(self._engine, self.engine_view, self._sparse, ts, lambda: self.peer.spans, version)
+            view = SkippingView(
+                self._engine, self.engine_view, self._sparse, ts, lambda: self.peer.range_records, version
+            )
             scanned = asked.start_key, asked.end_key
         sample = None
         if isinstance(asked, EstimateSize):
             sample = self.peer.stats.sample.of_database(*encoded_bounds(asked.start_key, asked.end_key, bounds))
-        slices = read_slices(asked, for_readers(view or self.engine_view, self.peer.spans, asked), bounds, sample)
+        slices = read_slices(
+            asked, for_readers(view or self.engine_view, self.peer.range_records, asked), bounds, sample
+        )
         while True:
             try:
                 size_bytes = next(slices)

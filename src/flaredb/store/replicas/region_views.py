@@ -5,7 +5,7 @@ from __future__ import annotations
 from flaredb.engine.base import Engine, RangeReader
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
-from flaredb.store.txn.spans import stored_spans
+from flaredb.store.txn.range_records import stored_range_records
 from flaredb.support.lazy_dataclasses import dataclass
 
 
@@ -16,7 +16,7 @@ class RegionView:
     region: Region
     index: int
     reader: RangeReader
-    spans: bytes = b""
+    range_records: bytes = b""
     """Its range locks and range tombstones as they are stored, if it has any."""
 
 
@@ -36,9 +36,9 @@ class RegionViews:
         self.forget(region.id)
         while len(self._waiting) >= self.KEPT_MAX:
             self.forget(next(iter(self._waiting)))
-        spans = stored_spans(self._engine, region.id)
+        range_records = stored_range_records(self._engine, region.id)
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
-        self._waiting[region.id] = RegionView(region, index, reader, spans)
+        self._waiting[region.id] = RegionView(region, index, reader, range_records)
 
     def of(self, region_id: RegionId) -> RegionView | None:
         """The view of a region, if it waits."""

@@ -17,9 +17,9 @@ from flaredb.model.commands import DATA_CFS, TXN_LATEST, TXN_LOCK
 from flaredb.model.notation import readable_key
 from flaredb.model.region import Region
 from flaredb.txn.commands import Op
+from flaredb.txn.range_records import RangeRecords
+from flaredb.txn.range_rows import changed_families, rows_without_ranges
 from flaredb.txn.rows import LONG_KINDS, Lock, decode_key, decode_lock, decode_version, encode_key, expiry_of, value_key
-from flaredb.txn.span_rows import changed_families, rows_without_spans
-from flaredb.txn.spans import Spans
 from flaredb.txn.status_rule import State, TxnStatus, stored_status
 from flaredb.txn.versions import latest_version, value_of
 from flaredb.txn.view import View
@@ -47,9 +47,10 @@ LOST = "its value is missing from this directory"
 
 
 def committed_values(
-    rows: View, spans: Spans, whole: Iterable[Region], start: bytes, end: bytes | None
+    rows: View, range_records: RangeRecords, whole: Iterable[Region], start: bytes, end: bytes | None
 ) -> Iterator[Found]:
-    """The keys of [start, end) in order. ``whole``: the regions of which ``rows`` and ``spans`` have everything."""
+    """The keys of [start, end) in order. ``whole``: the regions of which ``rows`` and ``range_records`` have
+    everything."""
     regions = sorted(whole, key=lambda region: region.start_key)
     starts = [region.start_key for region in regions]
 
@@ -62,8 +63,8 @@ def committed_values(
         return rows.scan(DATA_CFS[cf], encode_key(start), encode_key(end) if end else None)
 
     def family(cf: int) -> Iterator[tuple[bytes, int, bytes]]:
-        is_changed = cf in changed_families(spans)
-        found = rows_without_spans(spans, cf, scan(cf), scan(TXN_LATEST)) if is_changed else scan(cf)
+        is_changed = cf in changed_families(range_records)
+        found = rows_without_ranges(range_records, cf, scan(cf), scan(TXN_LATEST)) if is_changed else scan(cf)
         return ((key, cf, row) for key, row in found)
 
     for encoded, group in itertools.groupby(heapq.merge(family(TXN_LATEST), family(TXN_LOCK)), itemgetter(0)):

@@ -10,18 +10,18 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
-from flaredb.model.commands import CHANGE_SPANS, DELETE_RANGE, TXN_CFS, TXN_HISTORY, Operation
+from flaredb.model.commands import CHANGE_RANGES, DELETE_RANGE, TXN_CFS, TXN_HISTORY, Operation
 from flaredb.model.keys import log_key
 from flaredb.model.region import Region, has_majority
 from flaredb.raft import EntryType
 from flaredb.store.offline import DiskReplica
 from flaredb.store.replicas.stats import RegionStats
-from flaredb.store.watches.applying import spans_after
+from flaredb.store.watches.applying import range_records_after
 from flaredb.store.watches.gaps import gap_in
 from flaredb.store.writes.rows import RowWriter
+from flaredb.txn.range_changes import deletes_range
+from flaredb.txn.range_records import RangeRecords
 from flaredb.txn.rows import decode_key
-from flaredb.txn.span_changes import deletes_range
-from flaredb.txn.spans import Spans
 from flaredb.txn.view import Overlay
 from flaredb.wire.entries import MERGE, SPLIT, SPLIT_BEHIND_ENCODED, TIMED_WRITE, WRITE, EntryCorrupted, decode_entry
 from flaredb.wire.records import StateCorrupted
@@ -43,7 +43,7 @@ class Touched:
         for operation in operations:
             if operation[0] == DELETE_RANGE or deletes_range(operation):
                 self.ranges += 1
-            elif operation[0] != CHANGE_SPANS and operation[1] != TXN_HISTORY:
+            elif operation[0] != CHANGE_RANGES and operation[1] != TXN_HISTORY:
                 self.keys.add(decode_key(operation[2]) if operation[1] in TXN_CFS else operation[2])
 
 
@@ -59,7 +59,7 @@ class Tail:
 
     damage: str = ""
 
-    spans: Spans | None = None
+    range_records: RangeRecords | None = None
     """The replica's, after the writes that were applied."""
 
 
@@ -71,7 +71,7 @@ class _Target:
 
 def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only: bool) -> Tail:
     """Apply the rest of a whole replica's log to ``rows``; with ``is_certain_only``, not the unsure writes."""
-    region, tail = replica.region, Tail(spans=replica.spans)
+    region, tail = replica.region, Tail(range_records=replica.range_records)
     assert region is not None, "the replica is whole"
     writer = RowWriter(cast(Engine, rows), cast(WriteBatch, rows))
     target = _Target(region, RegionStats(has_expiring=True))
@@ -100,6 +100,6 @@ def replay(engine: Engine, replica: DiskReplica, rows: Overlay, is_certain_only:
             if not is_certain:
                 tail.unsure.add(operations)
             if operations and (is_certain or not is_certain_only):
-                tail.spans = spans_after(tail.spans, operations, gap_in(operations))
+                tail.range_records = range_records_after(tail.range_records, operations, gap_in(operations))
                 writer.apply(target, operations, payload[2] if payload[0] == TIMED_WRITE else 0)
     return tail

@@ -21,17 +21,17 @@ from flaredb.model.keys import (
     history_state_key,
     install_key,
     log_key,
+    range_records_key,
     region_state_key,
-    spans_key,
 )
 from flaredb.model.region import Region
 from flaredb.raft import ConfState, Snapshot, SnapshotMetadata
 from flaredb.store.config import StoreConfig
 from flaredb.store.replication.roles import conf_state_of
+from flaredb.store.txn.range_records import FRAGMENTED
 from flaredb.store.txn.safe_point import load_safe_point
-from flaredb.store.txn.spans import FRAGMENTED
 from flaredb.wire.records import load_record
-from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, FRAGMENT_ROWS, HISTORY_ROWS, SPANS_ROWS, encode_chunk
+from flaredb.wire.snapshots import CHUNK_ROWS_BYTES, FRAGMENT_ROWS, HISTORY_ROWS, RANGE_RECORD_ROWS, encode_chunk
 from flaredb.wire.states import ApplyState, decode_log_entry, decode_region, encode_snapshot_region
 
 PAGE_ROWS_MAX = 128
@@ -49,11 +49,17 @@ class RegionSnapshot:
     __slots__ = ("_history", "_reader", "_records_cf", "size_bytes")
 
     def __init__(
-        self, reader: RangeReader, history: RangeReader | None, size_bytes: int, spans: bytes | None = None
+        self, reader: RangeReader, history: RangeReader | None, size_bytes: int, range_records: bytes | None = None
     ) -> None:
-        """``history``: reads what is recorded for watches and the spans, if the region has either. ``spans``: their
-        record."""
-        self._records_cf = HISTORY_ROWS if spans is None else FRAGMENT_ROWS if spans == FRAGMENTED else SPANS_ROWS
+        """``history``: reads what is recorded for watches and the range records, if the region has either.
+        ``range_records``: their record."""
+        self._records_cf = (
+            HISTORY_ROWS
+            if range_records is None
+            else FRAGMENT_ROWS
+            if range_records == FRAGMENTED
+            else RANGE_RECORD_ROWS
+        )
         self._reader = reader
         self._history = history
         self.size_bytes = size_bytes
@@ -144,7 +150,9 @@ class OutgoingSnapshots:
             return None
         region, metadata = made
         reader = self._engine.range_reader(region.start_key, region.end_key or None)
-        records = self._engine.multi_get(CF_RAFT, [key(region_id) for key in (history_state_key, gaps_key, spans_key)])
+        records = self._engine.multi_get(
+            CF_RAFT, [key(region_id) for key in (history_state_key, gaps_key, range_records_key)]
+        )
         history = self._engine.range_reader(*history_range(region_id)) if any(records) else None
         self._prepared[key] = RegionSnapshot(reader, history, self.sizes.get(region_id, 0), records[-1]), region
         return Snapshot(encode_snapshot_region(region, load_safe_point(self._engine)), metadata)

@@ -35,9 +35,9 @@ from flaredb.store.state import StoreState
 from flaredb.txn.answers import GarbageAnswer
 from flaredb.txn.change_index import last_ts_of, next_period, parse_row_key, period_key
 from flaredb.txn.commands import CollectGarbage, CollectRange, CollectScattered
+from flaredb.txn.range_view import with_ranges
 from flaredb.txn.ranges import next_slice
 from flaredb.txn.rows import decode_keys
-from flaredb.txn.span_view import with_spans
 from flaredb.txn.times import physical_ms
 
 WAIT_MS_MAX = 10_000
@@ -230,7 +230,7 @@ class GarbageCollection(RegionJob[_Collection]):
             for state in sorted(states - self._queued):
                 peer = store.peers[state[0]]
                 is_whole = not peer.stats.is_tracked
-                if is_whole or peer.spans is not None:
+                if is_whole or peer.range_records is not None:
                     self.queue[state[0]] = _Collection(state, is_whole)
                 if not is_whole:  # a new leader may have index rows that came after the pass had read that far
                     self._cursor = self._kept_from
@@ -272,7 +272,7 @@ class GarbageCollection(RegionJob[_Collection]):
         if _leader_in(store, scan.state) is None:
             scan.ranges.clear()
             return Work()
-        part = next_slice(CollectGarbage(self._safe_point), with_spans(self._view, peer.spans), start, end)
+        part = next_slice(CollectGarbage(self._safe_point), with_ranges(self._view, peer.range_records), start, end)
         if isinstance(part.command, CollectGarbage):
             self._propose(store, peer, part.command)
         scan.reads_again = part.next_start == start

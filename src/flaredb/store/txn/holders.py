@@ -17,9 +17,13 @@ def lock_holders(store: StoreState) -> Iterator[tuple[int, bytes, str]]:
         if (region := store.region_map.find(encoded)) is None:
             continue
         try:
-            lock, spans = lock_on(store.engine, encoded), store.peers[region.id].spans
+            lock, range_records = lock_on(store.engine, encoded), store.peers[region.id].range_records
         except BadBlock:  # the next request for the key reports the damage
             continue
-        ranges = [*spans.protecting.covering(encoded), *spans.deleting.covering(encoded)] if spans else []
-        if (lock is not None and lock.start_ts == start_ts) or any(span.start_ts == start_ts for span in ranges):
+        ranges = (
+            [*range_records.protecting.covering(encoded), *range_records.deleting.covering(encoded)]
+            if range_records
+            else []
+        )
+        if (lock is not None and lock.start_ts == start_ts) or any(record.start_ts == start_ts for record in ranges):
             yield start_ts, key, client

@@ -17,8 +17,8 @@ from flaredb.store.txn.value_budget import MeteredView, NoRoom, ValueBudget
 from flaredb.txn.commands import MAX_TS, ConditionalWrite
 from flaredb.txn.decide import decide
 from flaredb.txn.decision import Decision
+from flaredb.txn.range_view import with_ranges
 from flaredb.txn.rows import decode_version, encode_key, version_key
-from flaredb.txn.span_view import with_spans
 from flaredb.txn.versions import latest_version
 from flaredb.txn.view import Overlay, View
 
@@ -45,8 +45,8 @@ def decide_successors(
             return
         committed.add(command.start_ts)
         after.apply(operations)
-        pending.spans, pending.max_ts = first.spans, times.max_ts
-        view = with_spans(MeteredView(after, budget, pending), pending.spans)
+        pending.range_records, pending.max_ts = first.range_records, times.max_ts
+        view = with_ranges(MeteredView(after, budget, pending), pending.range_records)
         try:
             decision = decide(command, view, times.max_ts, times.safe_point)
         except NoRoom, BadBlock:

@@ -12,8 +12,8 @@ from flaredb.store.state import StoreState
 from flaredb.store.txn.latches import Pending, WaitReason, Walk
 from flaredb.store.txn.region_txns import RegionTxns
 from flaredb.txn.commands import ConditionalWrite
-from flaredb.txn.span_view import with_spans
-from flaredb.txn.spans import Spans
+from flaredb.txn.range_records import RangeRecords
+from flaredb.txn.range_view import with_ranges
 from flaredb.txn.taking import with_first_entry
 
 
@@ -46,16 +46,16 @@ def _choose_entry(store: StoreState, peer: Peer, write: ConditionalWrite, latche
     """The entry is latched in the same step, so the next write of this kind chooses another."""
     newest_ts = max(store.read_times.issued_ts, store.read_times.max_ts) + 1
     try:
-        view = with_spans(rows_for_conditions(store, write.start_ts, peer.spans), peer.spans)
+        view = with_ranges(rows_for_conditions(store, write.start_ts, peer.range_records), peer.range_records)
         return with_first_entry(write, view, newest_ts, latched)
     except TooManyDeleted, BadBlock:  # the client's own scan has that dealt with
         return write
 
 
-def rows_for_conditions(store: StoreState, start_ts: int, spans: Spans | None) -> SkippingView:
+def rows_for_conditions(store: StoreState, start_ts: int, range_records: RangeRecords | None) -> SkippingView:
     """A row that was gone at ``start_ts``, and has not been written since, is gone at the commit timestamp too."""
     engine_view = EngineView(store.engine, DELETED_MAX)
-    return SkippingView(store.engine, engine_view, store.sparse_ranges, start_ts, lambda: spans)
+    return SkippingView(store.engine, engine_view, store.sparse_ranges, start_ts, lambda: range_records)
 
 
 def collect_deletion(peer: Peer, request: Request, deadline_ms: int) -> None:

@@ -17,8 +17,8 @@ from flaredb.txn.answers import LockInfo
 from flaredb.txn.confined import foreign_locks
 from flaredb.txn.doubts import InDoubt, doubted_locks
 from flaredb.txn.evidence_keys import EvidenceSearch, all_evidence, locks_in, restore_evidence
+from flaredb.txn.range_view import with_ranges
 from flaredb.txn.rows import encode_key
-from flaredb.txn.span_view import with_spans
 
 REFERRALS_MAX = 8
 """How often one request goes to the lock resolver. Then its client must repeat it."""
@@ -30,7 +30,7 @@ SEARCH_MS = 30_000
 def referral(store: StoreState, region: Region, pending: Pending, asked: TxnWrite) -> InDoubt | StaleCommand | None:
     """The response that sends a command, which has its latches, to the lock resolver. None: it can be decided here."""
     engine = store.engine
-    view = with_spans(engine, pending.spans)
+    view = with_ranges(engine, pending.range_records)
     locks = foreign = [] if asked.access is None else foreign_locks(pending.command, view, asked.access.writable)
     if not foreign and asked.is_guarded:
         locks = doubted_locks(pending.command, view, lambda key: engine if region.contains(encode_key(key)) else None)

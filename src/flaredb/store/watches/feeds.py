@@ -11,8 +11,8 @@ from flaredb.store.watches.range_index import RangeIndex
 from flaredb.store.watches.turns import Turn, Turns
 from flaredb.txn.commits import AwaitCommits, Commits, ReadCommits
 from flaredb.txn.feed import Backfill, Feed
+from flaredb.txn.range_records import NO_RANGE_RECORDS, RangeRecords, interval_of
 from flaredb.txn.rows import SUFFIX_BYTES, decode_key, decode_lock, has_value
-from flaredb.txn.spans import NO_SPANS, Spans, interval_of
 from flaredb.txn.view import View
 
 UNUSED_MS = 30_000
@@ -151,12 +151,12 @@ class RegionFeeds:
                         if kept.feed.note_version(key, operation[3]) and kept.scan is None:
                             self.wake(kept, turns=int(has_value(operation[3], 0)))
 
-    def note_spans(self, before: Spans | None, after: Spans | None) -> None:
-        """Take a change of the region's spans."""
-        old, new = (before or NO_SPANS).deleting, (after or NO_SPANS).deleting
+    def note_range_records(self, before: RangeRecords | None, after: RangeRecords | None) -> None:
+        """Take a change of the region's range records."""
+        old, new = (before or NO_RANGE_RECORDS).deleting, (after or NO_RANGE_RECORDS).deleting
         for kept in self.all() if old or new else ():
             bounds = interval_of(kept.feed.start, kept.feed.end)
-            had, has = ({span.start_ts for span in each.overlapping(*bounds)} for each in (old, new))
+            had, has = ({record.start_ts for record in each.overlapping(*bounds)} for each in (old, new))
             if had != has:
                 kept.feed.note_ended(had - has)
                 self.wake(kept)

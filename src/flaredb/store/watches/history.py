@@ -22,7 +22,7 @@ from flaredb.model.ids import RegionId
 from flaredb.model.keys import changes_key, decode_changes_key, history_range, history_state_key
 from flaredb.model.limits import MIB
 from flaredb.model.watch import NOT_RECORDED, WAS_DELETED, WAS_EXPIRED, WAS_PUT, Entry, Item, Position
-from flaredb.store.watches.spans import Spans, covering
+from flaredb.store.watches.position_map import PositionMap, covering
 from flaredb.wire.history import (
     HistoryState,
     decode_items,
@@ -65,7 +65,9 @@ class History:
         "unparted_bytes",
     )
 
-    def __init__(self, since: Spans, old_since: Spans | None, end: Position, size_bytes: int, now_ms: int) -> None:
+    def __init__(
+        self, since: PositionMap, old_since: PositionMap | None, end: Position, size_bytes: int, now_ms: int
+    ) -> None:
         self.since = since
         self.old_since = old_since
         """From where the recorded changes have their old values. None: these are not recorded."""
@@ -87,7 +89,7 @@ class History:
     @classmethod
     def begun(cls, since: Position, with_old: bool, now_ms: int) -> History:
         """An empty history."""
-        return cls(Spans([(b"", since)]), Spans([(b"", since)]) if with_old else None, since, 0, now_ms)
+        return cls(PositionMap([(b"", since)]), PositionMap([(b"", since)]) if with_old else None, since, 0, now_ms)
 
     @property
     def with_old(self) -> bool:
@@ -96,7 +98,7 @@ class History:
 
     def record_old(self, since: Position) -> None:
         """Have old values from this position on, unless they are recorded already."""
-        self.old_since = self.old_since or Spans([(b"", since)])
+        self.old_since = self.old_since or PositionMap([(b"", since)])
 
     def has(self, start: bytes, end: bytes, after: Position, with_old: bool) -> bool:
         """True if no change of [start, end) from this position on is missing."""
@@ -165,8 +167,8 @@ def load_history(engine: Engine, region_id: RegionId, now_ms: int) -> History | 
         version, index = decode_changes_key(key)
         end = max(end, (version, index + 1, 0))
     size_bytes = engine.approximate_size_bytes(CF_RAFT, start, stop)
-    old_since = None if state.old_since is None else Spans(state.old_spans or [(b"", state.old_since)])
-    return History(Spans(state.spans or [(b"", state.since)]), old_since, end, size_bytes, now_ms)
+    old_since = None if state.old_since is None else PositionMap(state.old_spans or [(b"", state.old_since)])
+    return History(PositionMap(state.spans or [(b"", state.since)]), old_since, end, size_bytes, now_ms)
 
 
 def drop_outdated(

@@ -12,7 +12,7 @@ from __future__ import annotations
 from enum import Enum
 
 from flaredb.model.commands import (
-    CHANGE_SPANS,
+    CHANGE_RANGES,
     COMPARE_AND_SWAP,
     DELETE,
     DELETE_RANGE,
@@ -79,7 +79,7 @@ def _deletes(operation: Operation) -> bool:
         return operation[4] is None
     if operation[0] == MODIFY:
         return operation[3] == Action.REMOVE
-    return operation[0] in (DELETE, DELETE_RANGE, DROP_EXPIRED, CHANGE_SPANS)
+    return operation[0] in (DELETE, DELETE_RANGE, DROP_EXPIRED, CHANGE_RANGES)
 
 
 # ------------------------------------------------ leaders

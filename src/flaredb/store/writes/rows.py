@@ -14,7 +14,7 @@ from xxhash import xxh3_64_intdigest
 
 from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, WriteBatch
 from flaredb.model.commands import (
-    CHANGE_SPANS,
+    CHANGE_RANGES,
     COMPARE_AND_SWAP,
     DATA_CFS,
     DELETE,
@@ -154,7 +154,7 @@ class RowWriter:
             return self._modify(target, cf, key, operation[3], operation[4], operation[5])
         elif operation[0] == SWAP_EXPIRING:
             return self._compare_and_swap(target, cf, key, operation[3], operation[4], operation[5])
-        elif operation[0] != CHANGE_SPANS:
+        elif operation[0] != CHANGE_RANGES:
             assert operation[0] == COMPARE_AND_SWAP, f"unknown operation {operation[0]}"
             return self._compare_and_swap(target, cf, key, operation[3], operation[4])
         return None

@@ -9,24 +9,24 @@ from heapq import heappop, heappush
 from flaredb.model.keys import shared_bytes
 from flaredb.model.watch import Position
 
-SPANS_MAX = 128
-"""Beyond that the narrowest spans are joined with their neighbours."""
+SEGMENTS_MAX = 128
+"""Beyond that the narrowest segments are joined with their neighbours."""
 
 GROUPS_MAX = 32
 BOUND_BYTES_MAX = 128
 
 
-class Spans:
-    """A position for each key: that of the last span that starts at or below it. The first starts at b""."""
+class PositionMap:
+    """A position for each key: that of the last segment that starts at or below it. The first starts at b""."""
 
     __slots__ = ("positions", "starts")
 
-    def __init__(self, spans: Sequence[tuple[bytes, Position]]) -> None:
-        self.starts = [start for start, _ in spans]
-        self.positions = [position for _, position in spans]
+    def __init__(self, segments: Sequence[tuple[bytes, Position]]) -> None:
+        self.starts = [start for start, _ in segments]
+        self.positions = [position for _, position in segments]
 
     def all(self) -> list[tuple[bytes, Position]]:
-        """The spans, as the constructor takes them."""
+        """The segments, as the constructor takes them."""
         return list(zip(self.starts, self.positions, strict=True))
 
     def latest(self, start: bytes = b"", end: bytes = b"") -> Position:
@@ -34,7 +34,7 @@ class Spans:
         stop = bisect_left(self.starts, end) if end else len(self.starts)
         return max(self.positions[bisect_right(self.starts, start) - 1 : stop])
 
-    def take_range(self, other: Spans, start: bytes, end: bytes) -> None:
+    def take_range(self, other: PositionMap, start: bytes, end: bytes) -> None:
         """Let [start, end) have the positions that it has in ``other``."""
         first, stop = self._cut(start), self._cut(end) if end else len(self.starts)
         other_first, other_stop = other._cut(start), other._cut(end) if end else len(other.starts)
@@ -52,7 +52,7 @@ class Spans:
         self._tidy()
 
     def _cut(self, key: bytes) -> int:
-        """Let a span start at this key. Returns its number."""
+        """Let a segment start at this key. Returns its number."""
         at = bisect_left(self.starts, key)
         if self.starts[at : at + 1] != [key]:
             self.starts.insert(at, key)
@@ -62,15 +62,15 @@ class Spans:
     def _tidy(self) -> None:
         starts, positions = self.starts, self.positions
         self._join({at for at in range(1, len(starts)) if positions[at] == positions[at - 1]})
-        if len(self.starts) > SPANS_MAX:
+        if len(self.starts) > SEGMENTS_MAX:
             starts = [*self.starts, b""]
             by_width = sorted(range(1, len(self.starts)), key=lambda at: -shared_bytes(starts[at - 1], starts[at + 1]))
-            self._join(set(by_width[: len(self.starts) - SPANS_MAX]))
+            self._join(set(by_width[: len(self.starts) - SEGMENTS_MAX]))
 
     def _join(self, with_left: set[int]) -> None:
-        spans = self.all()
+        segments = self.all()
         self.starts, self.positions = [], []
-        for at, (start, position) in enumerate(spans):
+        for at, (start, position) in enumerate(segments):
             if at in with_left:
                 self.positions[-1] = max(self.positions[-1], position)
             else:

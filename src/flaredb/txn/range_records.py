@@ -1,7 +1,7 @@
 """What a region knows about whole ranges of keys: their locks and their tombstones (docs/design/txn.md#ranges).
 
-All bounds here are encoded keys, or END. A region's Spans never change: each change makes new ones, so a long read
-keeps those of its moment.
+All bounds here are encoded keys, or END. A region's RangeRecords never change: each change makes new ones, so a long
+read keeps those of its moment.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from msgspec.structs import replace
 from flaredb.model.keys import plain_key_from, shared_bytes
 from flaredb.txn.answers import LockInfo
 from flaredb.txn.commands import MAX_TS, Op, RangeMode
+from flaredb.txn.range_tree import RangeTree, SortKey
 from flaredb.txn.rows import Lock, decode_key, encode_key
-from flaredb.txn.span_index import SortKey, SpanIndex
 
 END = b"\xff" * (1 << 15)
 """Stands for no upper bound, and is above every key. It is stored as an empty end."""
 
 TOMBSTONE = 10
-"""Kind of a span: a range delete has committed. A key is deleted by it if the key's newest version is older."""
+"""Kind of a record: a range delete has committed. A key is deleted by it if the key's newest version is older."""
 
 FENCE = 11
-"""Kind of a span: transactions that began before its ``commit_ts`` cannot write here. A tombstone is kept only where
+"""Kind of a record: transactions that began before its ``commit_ts`` cannot write here. A tombstone is kept only where
 it may hide a row; this is the whole range of the delete."""
 
 WRITTEN_MAX = 32
-"""Intervals in ``Span.written``. Beyond that the closest ones are joined."""
+"""Intervals in ``RangeRecord.written``. Beyond that the closest ones are joined."""
 
 SKIPPED_FENCES_MAX = 32
 """Fences by which one look of a scan skips rows. Where there are more, it reads on, and the store learns the range."""
@@ -41,7 +41,7 @@ TXN_SIZE = 1 << 20
 Interval = tuple[bytes, bytes]
 
 
-class Span(msgspec.Struct, array_like=True, frozen=True):
+class RangeRecord(msgspec.Struct, array_like=True, frozen=True):
     """The keys [start, end), and what one transaction does to them. New fields go to the end, with defaults."""
 
     start: bytes
@@ -56,8 +56,8 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
     awaited: tuple[int, ...] = ()
     """Of a lock that protects: the transactions that held keys of the range before it. They may lock more there."""
     written: tuple[Interval, ...] = ()
-    """Of a range delete's lock and of ``Spans.trackers``: outside these ascending intervals no row was written since
-    the prewrite. Other spans leave it empty."""
+    """Of a range delete's lock and of ``RangeRecords.trackers``: outside these ascending intervals no row was written
+    since the prewrite. Other records leave it empty."""
 
     def as_lock(self) -> Lock:
         """The lock that others meet on a key of the range."""
@@ -69,7 +69,7 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
         """The lock as clients see it: on its first key."""
         return self.as_lock().info(decode_key(self.start))
 
-    def part(self, start: bytes, end: bytes) -> Span | None:
+    def part(self, start: bytes, end: bytes) -> RangeRecord | None:
         """What it has of [start, end); None: nothing."""
         start, end = max(start, self.start), min(end, self.end)
         if self.kind == RangeMode.DELETE and start == encode_key(self.primary):
@@ -79,7 +79,7 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
         written = tuple((max(low, start), min(high, end)) for low, high in self.written if low < end and start < high)
         return replace(self, start=start, end=end, written=written)
 
-    def without(self, holes: Iterable[Interval]) -> list[Span]:
+    def without(self, holes: Iterable[Interval]) -> list[RangeRecord]:
         """Its parts outside the holes."""
         return [part for piece in outside(self.start, self.end, holes) if (part := self.part(*piece)) is not None]
 
@@ -87,7 +87,7 @@ class Span(msgspec.Struct, array_like=True, frozen=True):
         """The parts of a range delete in which all rows are older than it."""
         return outside(self.start, self.end, self.written)
 
-    def with_written(self, keys: Sequence[bytes]) -> Span:
+    def with_written(self, keys: Sequence[bytes]) -> RangeRecord:
         """The same, after rows of these ascending keys were written; itself if that changes nothing."""
         written = self.written
         starts = [low for low, _ in written]
@@ -136,59 +136,65 @@ def joined(intervals: list[Interval], count: int = 0) -> tuple[Interval, ...]:
     return tuple((intervals[first][0], ends[stop - 1]) for first, stop in pairwise(cuts))
 
 
-def _by_prefix(span: Span) -> SortKey:
+def _by_prefix(record: RangeRecord) -> SortKey:
     """Tombstones with a key begin with a prefix of it. So this order keeps those of one place together, by age."""
-    return span.start[: shared_bytes(span.start, span.end)], span.commit_ts, span.start_ts, span.start, span.end
+    return (
+        record.start[: shared_bytes(record.start, record.end)],
+        record.commit_ts,
+        record.start_ts,
+        record.start,
+        record.end,
+    )
 
 
-_NONE, _NO_TOMBSTONES = SpanIndex(), SpanIndex(_by_prefix)
+_NONE, _NO_TOMBSTONES = RangeTree(), RangeTree(_by_prefix)
 _INDEX_OF = {RangeMode.DELETE: 0, RangeMode.SHARED: 1, RangeMode.EXCLUSIVE: 1, TOMBSTONE: 2, FENCE: 3}
 
 
-class Spans:
-    """All spans of a region, by their kind."""
+class RangeRecords:
+    """All records of a region, by their kind."""
 
     __slots__ = ("deleting", "fences", "is_fragmented", "protecting", "tombstones")
 
-    def __init__(self, spans: Sequence[Span] = (), is_fragmented: bool = False) -> None:
+    def __init__(self, records: Sequence[RangeRecord] = (), is_fragmented: bool = False) -> None:
         self.is_fragmented = is_fragmented
-        """Its fences do not overlap, and note the writes. Otherwise it follows the rules of 0.4 (span_lists.py)."""
+        """Its fences do not overlap, and note the writes. Otherwise it follows the rules of 0.4 (range_lists.py)."""
         self.deleting = self.protecting = self.fences = _NONE
         self.tombstones = _NO_TOMBSTONES
-        if spans:
-            self.deleting, self.protecting, self.tombstones, self.fences = self.changed((), spans).indexes
+        if records:
+            self.deleting, self.protecting, self.tombstones, self.fences = self.changed((), records).indexes
 
     @property
-    def indexes(self) -> tuple[SpanIndex, ...]:
+    def indexes(self) -> tuple[RangeTree, ...]:
         """One for each kind."""
         return self.deleting, self.protecting, self.tombstones, self.fences
 
     @property
-    def trackers(self) -> SpanIndex:
-        """The committed spans that note where rows are written."""
+    def trackers(self) -> RangeTree:
+        """The committed records that note where rows are written."""
         return self.fences if self.is_fragmented else self.tombstones
 
     def __bool__(self) -> bool:
         return any(self.indexes)
 
-    def changed(self, removed: Sequence[Span], added: Sequence[Span]) -> Spans:
-        """The same without some spans, and then with others; itself if there are none."""
+    def changed(self, removed: Sequence[RangeRecord], added: Sequence[RangeRecord]) -> RangeRecords:
+        """The same without some records, and then with others; itself if there are none."""
         if not removed and not added:
             return self
-        changes: list[tuple[list[Span], list[Span]]] = [([], []) for _ in self.indexes]
-        for side, spans in enumerate((removed, added)):
-            for span in spans:
-                changes[_INDEX_OF[span.kind]][side].append(span)
-        new = Spans((), self.is_fragmented)
+        changes: list[tuple[list[RangeRecord], list[RangeRecord]]] = [([], []) for _ in self.indexes]
+        for side, records in enumerate((removed, added)):
+            for record in records:
+                changes[_INDEX_OF[record.kind]][side].append(record)
+        new = RangeRecords((), self.is_fragmented)
         indexes = (index.changed(*change) for index, change in zip(self.indexes, changes, strict=True))
         new.deleting, new.protecting, new.tombstones, new.fences = indexes
         return new
 
-    def all(self) -> list[Span]:
-        """Every span."""
-        return [span for index in self.indexes for span in index]
+    def all(self) -> list[RangeRecord]:
+        """Every record."""
+        return [record for index in self.indexes for record in index]
 
-    def locks(self) -> list[Span]:
+    def locks(self) -> list[RangeRecord]:
         """The locks; first those of range deletes."""
         return [*self.deleting, *self.protecting]
 
@@ -196,31 +202,34 @@ class Spans:
         """(commit_ts, start_ts, start, end), ascending, of the parts of [start, end) in which a range delete that has
         committed at ``ts`` or later may have deleted a key."""
         later = self.tombstones.find(start, end, ts - 1)
-        return sorted((span.commit_ts, span.start_ts, max(span.start, start), min(span.end, end)) for span in later)
+        return sorted(
+            (record.commit_ts, record.start_ts, max(record.start, start), min(record.end, end)) for record in later
+        )
 
     def to_read(self, start: bytes, end: bytes, ts: int, reverse: bool) -> list[Interval]:
         """The parts of [start, end) that a scan at ``ts`` must read, ascending. In the others all rows are hidden."""
         trackers = islice(self.trackers.find(start, end, reverse=reverse), SKIPPED_FENCES_MAX)
-        pieces = outside(start, end, (part for span in trackers for part in span.unwritten()))
+        pieces = outside(start, end, (part for record in trackers for part in record.unwritten()))
         if pieces == [(start, end)] or not (later := list(self.tombstones.find(start, end, ts))):
             return pieces
-        return outside(start, end, outside(start, end, pieces + [(span.start, span.end) for span in later]))
+        return outside(start, end, outside(start, end, pieces + [(record.start, record.end) for record in later]))
 
-    def part(self, start: bytes, end: bytes) -> Spans | None:
-        """What a region with these bounds keeps of them; None: nothing. So regions without spans need a single test."""
+    def part(self, start: bytes, end: bytes) -> RangeRecords | None:
+        """What a region with these bounds keeps of them; None: nothing. So regions without records need a single
+        test."""
         bounds = rounded(start, end)
-        parts = [part for span in self.all() if (part := span.part(*bounds)) is not None]
-        return Spans(parts, self.is_fragmented) or None
+        parts = [part for record in self.all() if (part := record.part(*bounds)) is not None]
+        return RangeRecords(parts, self.is_fragmented) or None
 
 
-NO_SPANS = Spans()
+NO_RANGE_RECORDS = RangeRecords()
 
 
-def to_stored(span: Span) -> Span:
-    """The span as logs and disks have it."""
-    return replace(span, end=b"") if span.end == END else span
+def to_stored(record: RangeRecord) -> RangeRecord:
+    """The record as logs and disks have it."""
+    return replace(record, end=b"") if record.end == END else record
 
 
-def from_stored(span: Span) -> Span:
+def from_stored(record: RangeRecord) -> RangeRecord:
     """Inverse of :func:`to_stored`."""
-    return span if span.end else replace(span, end=END)
+    return record if record.end else replace(record, end=END)
