@@ -28,10 +28,10 @@ def after_exchanges(pd, policy):
     """What a store has in the end if it takes whatever is newer, as those of 0.4 do."""
     at_pd = {"p": policy.version}
     for _ in range(3):
-        said = Exchange({"p": policy.version}, newer_than({"p": policy}, at_pd), store_id=4)
-        answer = pd.exchange(said, 0, has_heard_all=True)
+        report = Exchange({"p": policy.version}, newer_than({"p": policy}, at_pd), store_id=4)
+        answer = pd.exchange(report, 0, has_heard_all=True)
         at_pd, policy = answer.versions, answer.newer.get("p", policy)
-    assert (said.newer, answer.versions) == ({}, said.versions), "the store would ask without a pause"
+    assert (report.newer, answer.versions) == ({}, report.versions), "the store would ask without a pause"
     return policy
 
 

@@ -52,7 +52,7 @@ async def has_txn_values(rows: ClusterRows, start: bytes, end: bytes) -> bool:
 async def check_takes_data(rows: ClusterRows, start: bytes, end: bytes) -> None:
     """Ask each region of [start, end) for a swap that cannot succeed: it changes nothing, but counts as new data.
 
-    Errors: DiskFullError. A region that refuses the question itself, for example for lack of rights, passes.
+    Errors: DiskFullError. A region that refuses the request itself, for example for lack of rights, passes.
     """
     async with await client_of(rows.pd) as db:
         async for key in rows.first_keys(start, rows_range(TXN_LOCK, start, end)[1]):

@@ -115,7 +115,7 @@ def _report_until_healthy(root: Path) -> None:
     from flaredb.local.growing import NODES
     from flaredb.local.waiting import pause
 
-    said = ""
+    shown = ""
     while True:
         pause(POLL_S)
         facts, verdict = assess(Session(Directory(str(root), create=False).url))
@@ -124,5 +124,5 @@ def _report_until_healthy(root: Path) -> None:
         if not verdict.level and sum(not member.is_learner for member in facts.pd_members) >= len(NODES):
             echo(verdict.sentence)
             return
-        if verdict.level and verdict.sentence != said:
-            echo(said := verdict.sentence)
+        if verdict.level and verdict.sentence != shown:
+            echo(shown := verdict.sentence)

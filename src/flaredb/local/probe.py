@@ -200,12 +200,12 @@ class Probe:
             raise ProbeFailed(f"{address} does not answer {method.name}: {error.code.name} {error.details}") from error
 
 
-def asked_again[T](question: Callable[[], T], deadline_s: float) -> T:
-    """Retry ``question`` until it succeeds: a leader may be changing. Errors: ProbeFailed after the deadline."""
+def asked_again[T](call: Callable[[], T], deadline_s: float) -> T:
+    """Retry ``call`` until it succeeds: a leader may be changing. Errors: ProbeFailed after the deadline."""
     end_s = time.monotonic() + deadline_s
     while True:
         try:
-            return question()
+            return call()
         except ProbeFailed:
             if time.monotonic() >= end_s:
                 raise

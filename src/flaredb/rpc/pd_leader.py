@@ -126,18 +126,18 @@ class PdLeader:
             if isinstance(self._endpoints, MovingEndpoints):
                 ordered = [await self._endpoints.locate()]
             search = LeaderSearch(self._ask, self._probe, self.members, lambda: self._address in self.forwarders)
-            self._address, said = await search.run(ordered)
+            self._address, membership = await search.run(ordered)
         except Exception as error:
             if isinstance(error, PdAbsent) and isinstance(self._endpoints, AdvisedEndpoints):
                 error.args = (f"{error}; {self._endpoints.advice}",)
             self._end(error)
             return
         self._failed, self.hints = "", tuple
-        self.forwarders = {self._address: said.leader[0]} if said.is_forwarded else {}
+        self.forwarders = {self._address: membership.leader[0]} if membership.is_forwarded else {}
         self._end(self._address)
         self._on_found(self._address)
-        if said.addresses != self.members:
-            self.members = said.addresses
+        if membership.addresses != self.members:
+            self.members = membership.addresses
             self.on_members(self.members)
 
     def _end(self, outcome: str | Exception) -> None:

@@ -87,21 +87,21 @@ class LeaderSearch:
 
     def _probe_followers(self, is_late: bool) -> None:
         """Try one follower at a time, so that a forwarder, which is asked first, stays in use."""
-        for address, said in self._outcomes.items():
-            if not self._probes and isinstance(said, Membership) and said.addresses != said.leader:
-                of_leader = self._outcomes.get(said.leader[0])
+        for address, reported in self._outcomes.items():
+            if not self._probes and isinstance(reported, Membership) and reported.addresses != reported.leader:
+                of_leader = self._outcomes.get(reported.leader[0])
                 is_unreached = is_late if of_leader is None else isinstance(of_leader, PdUnavailable)
-                if is_unreached and (address, said.leader[0]) not in self._probed:
-                    self._probed.add((address, said.leader[0]))
-                    self._probes[asyncio.create_task(self._forwarded(address, said))] = address
+                if is_unreached and (address, reported.leader[0]) not in self._probed:
+                    self._probed.add((address, reported.leader[0]))
+                    self._probes[asyncio.create_task(self._forwarded(address, reported))] = address
 
-    async def _forwarded(self, address: str, said: Membership) -> Membership | PdError:
+    async def _forwarded(self, address: str, reported: Membership) -> Membership | PdError:
         try:
-            await self._probe(address, said.leader[0])
+            await self._probe(address, reported.leader[0])
             now = await self._ask(address)  # the response may be that of a new leader, which can be reached
         except PdError as error:
             return error
-        return now._replace(is_forwarded=now.leader == said.leader)
+        return now._replace(is_forwarded=now.leader == reported.leader)
 
     def _begin(self, address: str, delay_s: float) -> None:
         self._asking[asyncio.create_task(self._outcome(address, delay_s))] = address

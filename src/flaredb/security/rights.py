@@ -67,10 +67,10 @@ class Caller:
         """What operators see: the name, or without one the address."""
         return self.name or self.host
 
-    def described(self, said: str = "") -> str:
-        """For operators: what it has ``said`` of itself, its address, and the name in its certificate."""
+    def described(self, reported: str = "") -> str:
+        """For operators: what it has ``reported`` of itself, its address, and the name in its certificate."""
         certificate = f" with the certificate {self.name}" if self.name else ""
-        return f"{said or 'a client'} at {self.host or 'this machine'}{certificate}"
+        return f"{reported or 'a client'} at {self.host or 'this machine'}{certificate}"
 
 
 NOBODY = Caller()

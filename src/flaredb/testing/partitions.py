@@ -97,7 +97,7 @@ class Partitions:
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str, port: int) -> None:
         hello = await _first_frame(reader)
-        pair: Pair = frozenset()  # the question which store listens there names no sender, and is never cut
+        pair: Pair = frozenset()  # the request for the id of the store names no sender, and is never cut
         if hello != encode_frame(FrameKind.IDENTIFY, MAGIC):
             greeting = Hello.decode(hello[FRAME_HEAD_BYTES:])
             pair = frozenset((greeting.from_store, greeting.to_store))

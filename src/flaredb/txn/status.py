@@ -1,4 +1,4 @@
-"""What became of a transaction: questions to its primary and to the other keys of an asynchronous commit."""
+"""What became of a transaction: requests to its primary and to the other keys of an asynchronous commit."""
 
 from __future__ import annotations
 

@@ -22,8 +22,8 @@ from flaredb.wire.roll_call import (
     IDENTIFY_PATH,
     REPORT_PATH,
     Failure,
-    Question,
     Report,
+    ReportRequest,
     ServerId,
     Target,
 )
@@ -161,7 +161,7 @@ async def test_a_member_is_not_ready_while_the_others_try_its_former_address(tmp
     async with running_pd(tmp_path) as pd, open_channel(pd.node.address) as channel:
         peer = pd.node.loop.member.me.peer_url.removeprefix("http://")
         for known, is_unready in ((pd.node.address, False), ("127.0.0.1:1", True)):
-            question = dump_record(Question(own_addresses=(known, peer)))
+            question = dump_record(ReportRequest(own_addresses=(known, peer)))
             report = load_record(await channel.unary_unary(REPORT_PATH)(question, timeout=HANG_S), Report)
             assert report.is_stopping == is_unready
 

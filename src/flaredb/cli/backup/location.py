@@ -46,8 +46,8 @@ def _report(pd: Pd, leader: str, report: HistoryReport) -> None:
 
 
 def _place_and_writer(pd: Pd, leader: str) -> tuple[str, BackupWriter]:
-    said = ask_members(pd, leader, lambda members: members.get("/backups"))
-    return said["place"], msgspec.convert(said["writer"], BackupWriter)
+    response = ask_members(pd, leader, lambda members: members.get("/backups"))
+    return response["place"], msgspec.convert(response["writer"], BackupWriter)
 
 
 class OwnBranch:

@@ -46,14 +46,14 @@ class ShellCaller:
 
         return self._wait(working())
 
-    def ask_pd(self, question: Callable[[PdClient], Coroutine[Any, Any, Any]]) -> Any:
+    def ask_pd(self, call: Callable[[PdClient], Coroutine[Any, Any, Any]]) -> Any:
         """Ask PD and return its answer. Errors: PdError; Unreachable if something other than PD listens there."""
         from flaredb.model.pd_errors import PdError
 
         async def asking() -> Any:
             if self._pd is None:
                 self._pd = open_pd(self.addresses)
-            return await question(self._pd)
+            return await call(self._pd)
 
         try:
             return self._wait(asking())

@@ -120,5 +120,5 @@ def _wait(condition: Callable[[], bool], what: str) -> None:
         pause(0.05)
 
 
-def _until[T](question: Callable[[], T]) -> T:
-    return asked_again(question, MOVE_DEADLINE_S)
+def _until[T](call: Callable[[], T]) -> T:
+    return asked_again(call, MOVE_DEADLINE_S)

@@ -1,7 +1,7 @@
 """Finds out whether raw calls go to TiKV, before a call that TiKV would get wrong (docs/reference/tikv.md).
 
 TiKV up to 8.5 skips ``delete`` in a compare-and-swap and writes an empty value. Without storage.enable-ttl, its store
-crashes when it is asked for a ttl. A client asks each question once, by a request that changes nothing.
+crashes when it is asked for a ttl. A client checks each of these once, by a request that changes nothing.
 """
 
 from __future__ import annotations

@@ -241,7 +241,7 @@ class Watching:
         return part, changes
 
     def _cuts(self, first: bytes, end: bytes, deadline_ms: int) -> Plan[list[bytes]]:
-        """The bounds of the regions from ``first`` on, as far as they are known after one question."""
+        """The bounds of the regions from ``first`` on, as far as they are known after one request."""
         cuts = [first]
         yield AskPd(first, deadline_ms, LOOKUP_REGIONS)
         now_ms = self._core.now_ms()

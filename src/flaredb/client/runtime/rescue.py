@@ -97,7 +97,7 @@ class Rescue:
                 await asyncio.sleep(len(steps) / REGIONS_MAX + link.pulse.slowdown_ms / 1000)
         finally:
             self._asking.discard(link.store_id)
-        # An answer says nothing about a request that was made after the question, or whose store has come back.
+        # An answer says nothing about a request that was made after the check began, or whose store has come back.
         asked = {id(step) for _, step in stuck if step.route.region.id in moved}
         calls = [call for call, step in _stuck_on(link, 0) if id(step) in asked]
         for call in calls:
@@ -140,7 +140,7 @@ def _stuck_on(link: KvLink, elapsed_ms: int) -> _Stuck:
             assert isinstance(call, RoutedCall)
             step = call.step
             if not step.route.expires_ms:
-                continue  # a question of leader_by_replicas
+                continue  # a request of leader_by_replicas
             if call in receiving:
                 continue  # its response is valid, whoever leads by now
             if not call.method.waits:

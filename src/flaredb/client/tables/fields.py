@@ -193,8 +193,8 @@ def _detailed(field: Field, annotation: Any, kind: Any) -> Field:
         is_plain = detail in ("time", "timedelta") and all(getattr(info, "tz", None) is None for info in infos)
         has_validators |= not is_plain and infos != [inspect.AnyType()]
     elif field.type == "datetime" and len(items) == 1:
-        said = asdict(items[0])
-        zone = _ZONES.get(said["cls"].__name__ if "cls" in said else said.get("tz"), "")
+        constraints = asdict(items[0])
+        zone = _ZONES.get(constraints["cls"].__name__ if "cls" in constraints else constraints.get("tz"), "")
     elif field.type == "decimal" and is_model(kind):
         own = kind.__pydantic_fields__[field.name]
         field = replace(field, places=max(_declared_places([own.annotation, own]), default=None))

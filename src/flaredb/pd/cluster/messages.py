@@ -332,7 +332,7 @@ class ChangePolicy:
 class ExchangePolicies:
     """A store says which policies it has. Answer: Exchange."""
 
-    said: Exchange
+    report: Exchange
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,17 +44,17 @@ class ProcessWatch:
         """The address of a copy that was refused recently; "" if there was none."""
         return self.copy_address if now_ms - self.copy_seen_ms <= COPY_SHOWN_MS else ""
 
-    def admits(self, latest: StoreProcess, said: StoreProcess, now_ms: int) -> bool:
+    def admits(self, latest: StoreProcess, reported: StoreProcess, now_ms: int) -> bool:
         """True if a registering process may run as the store: it is the latest one, or a restart."""
-        if NO_PROCESS in (latest, said) or said.token == latest.token:
+        if NO_PROCESS in (latest, reported) or reported.token == latest.token:
             return True
-        if said.token in self.copies or said.generation <= latest.generation:
+        if reported.token in self.copies or reported.generation <= latest.generation:
             return False
         self.former, self.replaced_at_ms, self.was_late = latest, now_ms, False
         return True
 
     def judge_heartbeat(
-        self, latest: StoreProcess, said: StoreProcess, now_ms: int, is_old: bool = False
+        self, latest: StoreProcess, reported: StoreProcess, now_ms: int, is_old: bool = False
     ) -> StoreProcess | None:
         """Return the store's valid process after this heartbeat; None if it comes from a copy and must be refused.
 
@@ -62,11 +62,11 @@ class ProcessWatch:
         ``is_old``: by the stores' clocks, it was sent before the latest process began. A kernel can deliver that long
         after its process has ended, when a partition heals. It is excused only once, because clocks may be wrong.
         """
-        if said == NO_PROCESS:
+        if reported == NO_PROCESS:
             return latest
-        if latest == NO_PROCESS or said.token == latest.token:
-            return said
-        if said.token == self.former.token:
+        if latest == NO_PROCESS or reported.token == latest.token:
+            return reported
+        if reported.token == self.former.token:
             if now_ms - self.replaced_at_ms <= LATE_HEARTBEAT_MS:
                 return latest
             if is_old and not self.was_late:
@@ -74,10 +74,10 @@ class ProcessWatch:
                 return latest
             self.refuse(latest)
             self.former = NO_PROCESS
-            return said
+            return reported
         # A registration that PD has forgotten, because its own directory came back from a backup.
-        is_newer = said.generation > latest.generation and said.token not in self.copies
-        return said if is_newer else None
+        is_newer = reported.generation > latest.generation and reported.token not in self.copies
+        return reported if is_newer else None
 
     def refuse(self, copy: StoreProcess) -> None:
         """Refuse this process from now on."""

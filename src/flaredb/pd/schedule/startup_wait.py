@@ -43,7 +43,7 @@ class StartupWait:
         for store in view.stores:
             if store.stats is None and view.stores.may_be_alive(store, view.now_ms):
                 return False
-            said = store.stats.region_count if store.stats is not None else 0
-            if view.tally(store.meta.id).reported < self._ratio * said:
+            reported = store.stats.region_count if store.stats is not None else 0
+            if view.tally(store.meta.id).reported < self._ratio * reported:
                 return False
         return True

@@ -166,8 +166,8 @@ class StoreKeeper:
         """Number of replicas left on the store, as PD knows or, if it is not down, as it reports: the larger one."""
         view = self._view
         known = view.tally(store.meta.id).peer_count
-        said = store.stats.region_count if store.stats is not None else 0
-        return known if view.stores.is_down(store, view.now_ms) else max(known, said)
+        reported = store.stats.region_count if store.stats is not None else 0
+        return known if view.stores.is_down(store, view.now_ms) else max(known, reported)
 
     def _drained_stores(self) -> list[StoreRecord]:
         """Those of a machine wait for each other, so that all can be restarted, or kept, until its drain ends."""

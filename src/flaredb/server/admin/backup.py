@@ -148,7 +148,7 @@ class BackupSession:
         for led in self._led.values():
             answer = asyncio.get_running_loop().create_future()
             answers.append(answer)
-            requests.append(self._question(led, answer))
+            requests.append(self._confirming_read(led, answer))
         if requests:
             self._submit(RequestsReceived(requests))
         for result in await asyncio.gather(*answers):
@@ -161,7 +161,7 @@ class BackupSession:
                 return Failed(f"region {region_id} has another leader now")
         return Released(held_ms)
 
-    def _question(self, led: LedRegion, answer: asyncio.Future[Any]) -> Request:
+    def _confirming_read(self, led: LedRegion, answer: asyncio.Future[Any]) -> Request:
         """A read of the region; its answer proves that this store led it after writes were held."""
         region = led.region
         peer = region.peer_on(self._store_id)
@@ -192,7 +192,7 @@ class BackupSession:
         while self._readers:
             self._readers.popitem()[1].close()
 
-    # ------------------------------------------------------------ questions to the core (loop.Sink)
+    # ------------------------------------------------------------ requests to the core (loop.Sink)
 
     def _ask(self, command: HoldCommand) -> asyncio.Future[Any]:
         answer = asyncio.get_running_loop().create_future()
@@ -200,7 +200,7 @@ class BackupSession:
         return answer
 
     def answer(self, slot: asyncio.Future[Any] | None, result: Any) -> None:
-        """Take the result of a question."""
+        """Take the result of a request."""
         if slot is not None and not slot.done():
             slot.set_result(result)
 

@@ -19,10 +19,10 @@ def damage_routes(loop: PdLoop, coroutines: Coroutines) -> dict[str, Route]:
 
     async def report(data: bytes, _stream: Stream) -> bytes:
         try:
-            said = load_record(data, DamageReport)
-            if said.cluster_id != loop.cluster_id:
+            damage = load_record(data, DamageReport)
+            if damage.cluster_id != loop.cluster_id:
                 raise CallFailed(Status.FAILED_PRECONDITION, "the store belongs to another cluster")
-            return dump_record(await loop.call(ReportDamage(said)))
+            return dump_record(await loop.call(ReportDamage(damage)))
         except (StateCorrupted, PdError) as error:
             raise CallFailed(Status.INVALID_ARGUMENT, str(error)) from error
 

@@ -71,7 +71,7 @@ class MembersService:
         stream.answer(encode_region(self._loop.member.store.peers[REGION_ID].region))
 
     async def _check_membership(self) -> None:
-        """Any member may pass the question on to the leader."""
+        """Any member may pass the request on to the leader."""
         own_id = self._loop.member.me.id
         for record in self._loop.member.members():
             if record.id == own_id or not record.client_urls:

@@ -25,24 +25,24 @@ class OwnTimestamps:
     def __init__(self, loop: PdLoop, signing_key: bytes) -> None:
         self._loop, self._signing_key = loop, signing_key
 
-    def ask(self, question: AskTimestamp, submit: Submit) -> None:
+    def ask(self, request: AskTimestamp, submit: Submit) -> None:
         """Submit the answer; usually before this returns."""
         asked = self._loop.begin(TakeTimestamps(1, time.time_ns() // 1_000))
         if asked.done():
-            self._take(question, submit, asked)
+            self._take(request, submit, asked)
         else:
-            asked.add_done_callback(partial(self._take, question, submit))
+            asked.add_done_callback(partial(self._take, request, submit))
 
-    def _take(self, question: AskTimestamp, submit: Submit, asked: asyncio.Future[Any]) -> None:
+    def _take(self, request: AskTimestamp, submit: Submit, asked: asyncio.Future[Any]) -> None:
         if type(stamp := asked.result()) is not Timestamps:
             return
 
         def grant(safe_point: object) -> None:
             if type(safe_point) is int:
                 ts = stamp.physical_ms << LOGICAL_BITS | stamp.logical
-                submit(TimestampGranted(question.number, ts, safe_point, self._signing_key, stamp.spare))
+                submit(TimestampGranted(request.number, ts, safe_point, self._signing_key, stamp.spare))
 
-        if question.is_brief:
+        if request.is_brief:
             grant(0)
         else:
             self._loop.begin(GetGcSafePoint()).add_done_callback(lambda told: grant(told.result()))

@@ -30,12 +30,12 @@ class KnownProcesses:
         ``silent_seconds`` is how long bytes have been missed on the store's open connection; None if there is none.
         ``idle_seconds`` also counts the time in which none were expected.
         """
-        said, latest = hello.process, self._latest.get(hello.from_store, NO_PROCESS)
-        if said == NO_PROCESS:
+        reported, latest = hello.process, self._latest.get(hello.from_store, NO_PROCESS)
+        if reported == NO_PROCESS:
             return None
-        if latest not in (NO_PROCESS, said) and latest.token != said.token:
+        if latest not in (NO_PROCESS, reported) and latest.token != reported.token:
             if silent_seconds is not None and silent_seconds < SILENCE_SECONDS:
-                if said.generation > latest.generation and idle_seconds >= RESTART_SECONDS:
+                if reported.generation > latest.generation and idle_seconds >= RESTART_SECONDS:
                     return (
                         f"another process runs as store {hello.from_store}, or did until just now, as before a power "
                         f"loss; this one is accepted once the other has been silent for {SILENCE_SECONDS:g} s"
@@ -44,13 +44,13 @@ class KnownProcesses:
                     f"another process runs as store {hello.from_store} and is connected; one of the two has a copy of "
                     "the other's data directory, and the later one must be stopped"
                 )
-            if said.generation <= latest.generation:
+            if reported.generation <= latest.generation:
                 return (
                     f"the data directory of this process is an older copy of that of store {hello.from_store}, or its "
                     "disk has lost synced writes: it lacks writes that the store has acknowledged, and must not serve"
                 )
         if hello.from_store in self._latest or len(self._latest) < STORES_MAX:
-            self._latest[hello.from_store] = said
+            self._latest[hello.from_store] = reported
         return None
 
     def forget(self, store_id: StoreId) -> None:

@@ -21,7 +21,7 @@ from flaredb.store.health.report import Lag, lags_now, lasting_lags, unheard_sto
 from flaredb.store.messages import LinksDoubted
 from flaredb.store.state import StoreState
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
-from flaredb.wire.roll_call import IDENTIFY_PATH, REPORT_PATH, Failure, Question, Report, ServerId, Target
+from flaredb.wire.roll_call import IDENTIFY_PATH, REPORT_PATH, Failure, Report, ReportRequest, ServerId, Target
 
 POLL_SECONDS = 0.02
 
@@ -62,18 +62,18 @@ class RollCallService:
 
     async def _report(self, data: bytes, _stream: Stream) -> bytes:
         try:
-            question = load_record(data, Question)
+            request = load_record(data, ReportRequest)
         except StateCorrupted as error:
             raise CallFailed(Status.INVALID_ARGUMENT, str(error)) from error
         store = self._store
         recent_tick = store.liveness.tick_before(0)
         unheard, lags, failures = await asyncio.gather(
-            self._find_unheard(recent_tick, question.max_age_ms),
-            self._await_catching_up([] if question.max_age_ms else lags_now(store)),
-            self._try_all(self._successes.due(question.targets, question.max_age_ms)),
+            self._find_unheard(recent_tick, request.max_age_ms),
+            self._await_catching_up([] if request.max_age_ms else lags_now(store)),
+            self._try_all(self._successes.due(request.targets, request.max_age_ms)),
         )
         partners, unconfirmed = store.liveness.silent_for(0), store.liveness.unheard_since(recent_tick) | unheard
-        has_moved = bool(question.own_addresses) and {*question.own_addresses} != {*self._own_addresses()}
+        has_moved = bool(request.own_addresses) and {*request.own_addresses} != {*self._own_addresses()}
         report = Report(
             heard=tuple(other for other in partners if other not in unconfirmed),
             unheard=tuple(other for other in partners if other in unheard),

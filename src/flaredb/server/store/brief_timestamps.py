@@ -18,9 +18,9 @@ class BriefTimestamps:
     def __init__(self, pd: PdClient, submit: Callable[[Input], None]) -> None:
         self._stream, self._submit = Timestamps(pd), submit
 
-    def ask(self, question: AskTimestamp) -> None:
+    def ask(self, request: AskTimestamp) -> None:
         """Submit TimestampGranted, if PD answers."""
-        self._stream.ask(partial(self._grant, question.number), ASK_AGAIN_MS)
+        self._stream.ask(partial(self._grant, request.number), ASK_AGAIN_MS)
 
     def close(self) -> None:
         """End the stream."""

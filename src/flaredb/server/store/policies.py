@@ -70,10 +70,10 @@ class StorePolicies:
         """False if PD did not answer. The heartbeats log why, and find its next leader."""
         pd, versions = self._pd, versions_of(self._all)
         news = newer_than(self._all, self._at_pd)
-        said = Exchange(versions, news, pd.cluster_id, self._store_id, self._has_tls, self._lacks_cipher)
+        report = Exchange(versions, news, pd.cluster_id, self._store_id, self._has_tls, self._lacks_cipher)
         try:
             call = pd.channel(await pd.leader()).unary_unary(EXCHANGE_POLICIES)
-            answer = load_record(await call(dump_record(said), timeout=timeout_s), Exchange)
+            answer = load_record(await call(dump_record(report), timeout=timeout_s), Exchange)
         except PdError:
             return False
         except RpcError as error:

@@ -92,22 +92,22 @@ class ReplicaChecks:
         await self._background.stop()
         self._thread.shutdown(cancel_futures=True)
 
-    def is_readable(self, question: ReadReplica) -> bool | None:
+    def is_readable(self, request: ReadReplica) -> bool | None:
         """Whether a replica could be read lately; None while it is being read. Errors: RegionNotFound."""
-        if (region := replica_to_read(self._store, question)) is None:
+        if (region := replica_to_read(self._store, request)) is None:
             return False
         if self._damage_count != self._store.damage.count:  # not all damage names its region
             self._damage_count = self._store.damage.count
             self._read_s = {each: None for each, at_s in self._read_s.items() if at_s is None}
         since_s = asyncio.get_running_loop().time() - READ_VALID_S
-        read_s = self._read_s.get(question, since_s)
+        read_s = self._read_s.get(request, since_s)
         if read_s is not None and read_s <= since_s:
             self._read_s = {each: at_s for each, at_s in self._read_s.items() if at_s is None or at_s > since_s}
-            read_s = self._read_s[question] = None
-            self._background.run("reading a replica", self._read_through(question, region))
+            read_s = self._read_s[request] = None
+            self._background.run("reading a replica", self._read_through(request, region))
         return None if read_s is None else True
 
-    async def _read_through(self, question: ReadReplica, region: Region) -> None:
+    async def _read_through(self, request: ReadReplica, region: Region) -> None:
         loop = asyncio.get_running_loop()
         reader = self._store.engine.range_reader(region.start_key, region.end_key or None)
         try:
@@ -116,10 +116,10 @@ class ReplicaChecks:
                 while rows := await loop.run_in_executor(self._thread, reader.take, cf, count):
                     size_bytes = sum(len(key) + len(value) for key, value in rows)
                     count = min(count * MIB // (size_bytes + 1) + 1, 2 * count, PAGE_ROWS)
-            self._read_s[question] = loop.time()
+            self._read_s[request] = loop.time()
         except EngineError as error:
             self._submit(RowsChecked(region, str(error)))
-            del self._read_s[question]
+            del self._read_s[request]
         finally:
             self._thread.submit(reader.close)
 
@@ -240,23 +240,23 @@ class ReplicaChecks:
             return "unreadable"  # its store replaces itself: new rows would not mend the file (replacement.py)
         return "rebuilt" if differing else "equal" if len(sums) >= voters else "unfinished"
 
-    async def _collect(self, peer: Peer, question: AskSum, sums: dict[StoreId, RowsSum]) -> None:
+    async def _collect(self, peer: Peer, request: AskSum, sums: dict[StoreId, RowsSum]) -> None:
         """Ask a store for its sum until it knows it. A store that does not answer is left out."""
-        replica = self._store.peers.get(RegionId(question.region_id))
+        replica = self._store.peers.get(RegionId(request.region_id))
         reading_s = replica.stats.size_bytes / READ_BYTES_PER_SECOND if replica is not None else 0.0
         try:
             async with asyncio.timeout(SUM_PATIENCE_S + RegionViews.KEPT_MAX * reading_s):
-                while (found := await self._sum_at(peer.store_id, question)) is None:
+                while (found := await self._sum_at(peer.store_id, request)) is None:
                     await asyncio.sleep(POLL_S)
                 sums[peer.store_id] = found
         except (FlareDBError, TimeoutError) as error:
             log_event(log, logging.INFO, "a replica was not compared", store_id=peer.store_id, error=str(error))
 
-    async def _sum_at(self, store_id: StoreId, question: AskSum) -> RowsSum | None:
+    async def _sum_at(self, store_id: StoreId, request: AskSum) -> RowsSum | None:
         if store_id == self._store.store_id:
-            return self.sum_of(question.region_id, question.index)
+            return self.sum_of(request.region_id, request.index)
         async with await self._connect(store_id) as admin:
-            found: RowsSum | None = await admin.call(question)
+            found: RowsSum | None = await admin.call(request)
             return found
 
     async def _rebuild(self, peer: Peer, order: RebuildReplica) -> None:
@@ -276,7 +276,7 @@ class ReplicaChecks:
             else:
                 return
 
-    # ------------------------------------------------------------ questions to the core (loop.Sink)
+    # ------------------------------------------------------------ requests to the core (loop.Sink)
 
     async def _ask(self, command: Any) -> Any:
         """The answer of this store's core. Errors: RegionError."""
@@ -288,7 +288,7 @@ class ReplicaChecks:
         return result
 
     def answer(self, slot: asyncio.Future[Any], result: Any) -> None:
-        """Take the answer to a question."""
+        """Take the answer to a request."""
         if not slot.done():
             slot.set_result(result)
 

@@ -72,7 +72,7 @@ class TxnDriver(Driver):
 
     def perform(self, step: Any, run: Any) -> None:
         """See PlanDriver."""
-        if isinstance(step, AskStore) and step.route.expires_ms:  # the others are the driver's own questions
+        if isinstance(step, AskStore) and step.route.expires_ms:  # the others are the driver's own requests
             self._ask_store(step, run)
         elif isinstance(step, KeepVersions) and not self.sets_barriers:
             run.answered(0)

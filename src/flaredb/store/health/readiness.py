@@ -31,10 +31,10 @@ class _Check:
     """Times are ticks of the store."""
 
     since: int
-    next_question: int = 0
+    next_request: int = 0
     name: bytes = b""
     index: int | None = None
-    """The answer to the last question."""
+    """The answer to the last request."""
 
 
 class Readiness:
@@ -80,7 +80,7 @@ class Readiness:
     def note_snapshot(self, region_id: RegionId) -> None:
         """Note that a replica takes a snapshot. If its range has shrunk, the rest gets time to create its replicas."""
         self.doubt(region_id)
-        self._checks[region_id].next_question = self._ticks + self._election_ticks // 2
+        self._checks[region_id].next_request = self._ticks + self._election_ticks // 2
 
     def hear(self, region_id: RegionId, answer: Message) -> bool:
         """Take a read index. False if it was not asked for here."""
@@ -91,7 +91,7 @@ class Readiness:
         return True
 
     def tick(self, awake: Mapping[RegionId, Peer]) -> list[Peer]:
-        """Count a tick. Returns the followers that have a question to send."""
+        """Count a tick. Returns the followers that have a request to send."""
         self._ticks += 1
         elections, rest = divmod(self._ticks, self._election_ticks)
         if not rest:
@@ -107,7 +107,7 @@ class Readiness:
                 continue
             if self._ticks >= check.since + BEHIND_ELECTIONS * self._election_ticks:
                 self._behind.add(region_id)
-            if self._ticks >= check.next_question and self._ask(replica, check):
+            if self._ticks >= check.next_request and self._ask(replica, check):
                 asking.append(replica)
         if not self._checks:  # only clear() frees their tables, which had room for every replica after the start
             self._checks.clear()
@@ -119,7 +119,7 @@ class Readiness:
         check.name, check.index = b"", None
         if peer.install is not None or not node.leader_id or not node.commit_to_current_term():
             return False
-        check.next_question = self._ticks + CAUGHT_UP_ELECTIONS * self._election_ticks
+        check.next_request = self._ticks + CAUGHT_UP_ELECTIONS * self._election_ticks
         if peer.is_leader:
             check.index = node.committed
             return False

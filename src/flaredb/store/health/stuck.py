@@ -23,7 +23,7 @@ STUCK_AFTER = 7
 SENDING_MAX = 40
 """For so long a leader that commits nothing is not stuck, if its entries are being sent."""
 
-QUESTIONS_MAX = 64
+PD_REQUESTS_MAX = 64
 """Per election timeout. Other replicas ask the next time, or after ``abnormal-leader-missing-duration``."""
 
 
@@ -40,7 +40,7 @@ class StuckReplicas:
         """(applied index, the polls that count towards being stuck, all polls since it has changed)"""
 
     def tick(self, awake: Iterable[Peer], links: Links, now_ms: int) -> list[Effect]:
-        """Count a tick. Returns questions to PD, and log lines about what has changed."""
+        """Count a tick. Returns requests to PD, and log lines about what has changed."""
         self._ticks += 1
         if self._ticks % self._election_ticks:
             return []
@@ -54,7 +54,7 @@ class StuckReplicas:
                 polls = min(polls, 2)  # it has waited, but is not stuck
             self._waiting[peer.region.id] = (peer.applied_index, polls, age)
             is_due = polls % ASK_AFTER == 0 or (polls == LEARNER_ASKS_AFTER and peer.meta.role is PeerRole.LEARNER)
-            if is_due and not peer.is_leader and len(effects) < QUESTIONS_MAX:
+            if is_due and not peer.is_leader and len(effects) < PD_REQUESTS_MAX:
                 effects.append(CheckRegion(peer.region.id, peer.region.start_key))
         stuck = tuple(sorted(region_id for region_id, (_, polls, _) in self._waiting.items() if polls >= STUCK_AFTER))
         if stuck and not self.region_ids:

@@ -15,7 +15,7 @@ from flaredb.store.replicas.peer import Peer
 REPORTS_PER_TICK_MIN = 16
 
 CHECK_INTERVAL_MS_MIN = 1_000
-"""Between two questions to PD about members."""
+"""Between two requests to PD about members."""
 
 WAKES_PER_STEP_MAX = 256
 """Takes about 20 ms."""

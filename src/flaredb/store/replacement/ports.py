@@ -21,7 +21,7 @@ class Cluster(Protocol):
     async def stores(self) -> Sequence[StoreMeta]:
         """All that are no tombstones. Errors: FlareDBError."""
 
-    async def ask(self, store_id: StoreId, question: ListReplicas | ReadReplica) -> Any:
+    async def ask(self, store_id: StoreId, request: ListReplicas | ReadReplica) -> Any:
         """The response of one of those stores. Errors: FlareDBError, also after ANSWER_MS."""
 
     async def report(self, obstacle: str) -> str:

@@ -6,7 +6,7 @@ no single message or process can cause the deletion of a working replica, even i
 old copy of its disk.
 
 The first to tell the replica makes it ask the other: after a member it asks PD, after PD it asks the members. The
-question to members is a pre-vote request that none of them can grant.
+check with members is a pre-vote request that none of them can grant.
 
 A replica whose region was merged into another (merging.py) ends in the same way: a store where the merge is applied
 says so, and PD knows another region that has its keys at a later version.
@@ -30,11 +30,11 @@ from flaredb.wire.peers.messages import (
     TombstoneNotice,
 )
 
-PD_QUESTION_MS_MIN = 1_000
-"""Shortest time between two questions to PD about the same replica."""
+PD_REQUEST_MS_MIN = 1_000
+"""Shortest time between two requests to PD about the same replica."""
 
 ANY_PEER = PeerId(1)
-"""Receiver of a question to a store whose replica, if it ever had one, is not known."""
+"""Receiver of a request to a store whose replica, if it ever had one, is not known."""
 
 _REFUSALS = {
     MessageType.MsgRequestVote: MessageType.MsgRequestVoteResponse,
@@ -57,7 +57,7 @@ def on_range_wanted(store: StoreState, holder: Region) -> None:
     """Ask PD early about a replica without a leader whose keys a new replica needs: that one waits for its end."""
     peer = wake(store, store.peers[holder.id])
     if not _hears_leader(store, peer):
-        _ask_pd(store, peer, PD_QUESTION_MS_MIN)
+        _ask_pd(store, peer, PD_REQUEST_MS_MIN)
 
 
 def _ask_pd(store: StoreState, peer: Peer, interval_ms: int) -> None:
@@ -96,7 +96,7 @@ def on_member_says_removed(store: StoreState, replica: Peer | Hibernated, from_s
         return
     peer.removal.by_member_tick = peer.node.ticks
     if not _destroy_if_sure(store, peer):
-        _ask_pd(store, peer, PD_QUESTION_MS_MIN)
+        _ask_pd(store, peer, PD_REQUEST_MS_MIN)
 
 
 def on_region_checked(store: StoreState, checked: RegionChecked) -> None:
@@ -194,9 +194,9 @@ def _ask_members(store: StoreState, peer: Peer, current: Region) -> None:
         asked = dict.fromkeys((*peer.region.peers, *(PeerMeta(ANY_PEER, each) for each in stores)))
     for meta in asked:
         if meta.store_id != store.store_id:
-            question = Message(MessageType.MsgRequestPreVote, meta.id, own, term)
+            request = Message(MessageType.MsgRequestPreVote, meta.id, own, term)
             address = (own, store.store_id, meta.id, meta.store_id, epoch.conf_ver, epoch.version)
-            store.outbox.put(RaftEnvelope(peer.region.id, *address, question))
+            store.outbox.put(RaftEnvelope(peer.region.id, *address, request))
 
 
 # ------------------------------------------------ the members

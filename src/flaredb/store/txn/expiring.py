@@ -48,16 +48,16 @@ class Expiring:
 
     def note_pd_time(self, read: TxnRead) -> None:
         """Note that the read will judge by this store's present ``max_ts``, or by a higher one."""
-        if read.awaits_question and self._pd_time.answered(read.awaits_question):
-            read.awaits_question = _ANSWERED
+        if read.pd_request and self._pd_time.answered(read.pd_request):
+            read.pd_request = _ANSWERED
 
     def is_in_doubt(self, read: TxnRead, expires_ms: int, now_ms: int, wall_ms: int) -> bool:
         """True if a value that a read at MAX_TS has found may have expired before the read arrived."""
-        if read.awaits_question == _ANSWERED:
+        if read.pd_request == _ANSWERED:
             return False
         return expires_ms <= max(wall_ms, self._times.estimate_ms(now_ms), physical_ms(self._times.max_ts)) + DOUBT_MS
 
     def ask(self, read: TxnRead) -> int:
         """The number of a request to PD that is sent after the read arrived. The read must wait for its answer."""
-        read.leader_ts, read.awaits_question = 0, self._pd_time.request()
-        return read.awaits_question
+        read.leader_ts, read.pd_request = 0, self._pd_time.request()
+        return read.pd_request

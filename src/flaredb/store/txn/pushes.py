@@ -34,6 +34,6 @@ class PushedCommits:
             self._until_ms[answer.error.start_ts] = now_ms + PRIORITY_MS
 
     def restrain(self, command: CheckTxnStatus, now_ms: int) -> None:
-        """Take the push out of a question about one of them. A read at MAX_TS passes a lock without pushing."""
+        """Take the push out of a request about one of them. A read at MAX_TS passes a lock without pushing."""
         if now_ms < self._until_ms.get(command.lock_ts, 0) and command.caller_start_ts != MAX_TS:
             command.caller_start_ts = 0

@@ -23,5 +23,5 @@ class Outcomes:
         self._commit_ts[start_ts] = commit_ts
 
     def forget(self, start_ts: int) -> None:
-        """Let the next question about a transaction go to its primary."""
+        """Let the next request about a transaction go to its primary."""
         self._commit_ts.pop(start_ts, None)
