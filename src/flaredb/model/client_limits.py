@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 CLIENT_LIMITS = "client-limits"
-"""The name of the policy (wire/policies.py) whose data is a ClientLimits."""
+"""The name of the rule set (wire/rule_sets.py) whose data is a ClientLimits."""
 
 
 class ClientLimit(Struct, frozen=True):

@@ -9,7 +9,7 @@ import msgspec
 from flaredb.model.errors import Denied
 
 RIGHTS = "rights"
-"""The name of the policy whose data is a Rights record."""
+"""The name of the rule set whose data is a Rights record."""
 
 
 class Grant(msgspec.Struct, array_like=True, frozen=True):

@@ -42,7 +42,7 @@ from flaredb.pd.schedule.scheduling import Scheduling
 from flaredb.pd.schedule.splitter import Job
 from flaredb.pd.waiting_calls import WaitingCalls
 from flaredb.wire.pd_states import PdIdent
-from flaredb.wire.policies import ConflictingPolicy, Policies
+from flaredb.wire.rule_sets import ConflictingRuleSet, RuleSets
 
 if TYPE_CHECKING:
     from flaredb.model.holds import Hold
@@ -149,9 +149,9 @@ class PdCore:
         return self._handlers.time
 
     @property
-    def policies(self) -> Policies:
-        """The policies by name."""
-        return self._handlers.policies.all
+    def rule_sets(self) -> RuleSets:
+        """The rule sets by name."""
+        return self._handlers.rule_sets.all
 
     @property
     def damage(self) -> list[Damage]:
@@ -159,9 +159,9 @@ class PdCore:
         return list(self._handlers.damage.records.values())
 
     @property
-    def conflicting_policies(self) -> list[ConflictingPolicy]:
-        """The policies of stores that conflict with these."""
-        return self._handlers.policies.conflicting
+    def conflicting_rule_sets(self) -> list[ConflictingRuleSet]:
+        """The rule sets of stores that conflict with these."""
+        return self._handlers.rule_sets.conflicting
 
     @property
     def gc(self) -> GcSafePoints:

@@ -20,10 +20,10 @@ from flaredb.pd.cluster.state import (
     CLUSTER_KEY,
     ID_BOUND_KEY,
     IDENT_KEY,
-    POLICIES_UNSURE_KEY,
     REGIONS_END,
     REGIONS_START,
     ROWS_END,
+    RULE_SETS_UNSURE_KEY,
     TSO_BOUND_KEY,
     TSO_TIME_KEY,
 )
@@ -79,7 +79,7 @@ def begin_from_rows(engine: Engine, rows: Iterable[Row], rng: Random) -> None:
     batch = engine.batch()
     for key, value in rows:
         batch.put(CF_META, key, value)
-    batch.put(CF_META, POLICIES_UNSURE_KEY, dump_record(True))
+    batch.put(CF_META, RULE_SETS_UNSURE_KEY, dump_record(True))
     batch.put(CF_META, RECOVERED_KEY, b"")
     engine.write(batch)
     begin_alone(engine, rng)
@@ -115,7 +115,7 @@ def recover_rows(engine: Engine, own_id: int, wall_ms: int) -> list[Operation]:
         *(delete_operation(member_key(member_id)) for member_id in lost),
         put_operation(ID_BOUND_KEY, dump_record(bound(ID_BOUND_KEY) + IDS_SKIPPED)),
         put_operation(TSO_BOUND_KEY, dump_record(stamp_ms)),
-        put_operation(POLICIES_UNSURE_KEY, dump_record(True)),
+        put_operation(RULE_SETS_UNSURE_KEY, dump_record(True)),
         put_operation(TSO_TIME_KEY, dump_record(pd_states.TsoRecord(stamp_ms, stamp_ms))),
     ]
 

@@ -23,7 +23,7 @@ from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.schedule_messages import SchedulingCall, SendOrder
 from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.wire.pd_states import HistoryReport, LogReport
-from flaredb.wire.policies import Exchange
+from flaredb.wire.rule_sets import Exchange
 
 # ---------------------------------------------------------------- errors
 
@@ -317,20 +317,20 @@ class RaiseTimestamps:
 
 
 @dataclass(frozen=True, slots=True)
-class ChangePolicy:
-    """Replace the data of a policy by what ``change`` makes of it. Answer: Policy."""
+class ChangeRuleSet:
+    """Replace the data of a rule set by what ``change`` makes of it. Answer: RuleSet."""
 
     name: str
     change: Callable[[bytes], bytes]
     author: str
     description: str
     settles: bool = False
-    """The result also replaces the conflicting policies."""
+    """The result also replaces the conflicting rule sets."""
 
 
 @dataclass(frozen=True, slots=True)
-class ExchangePolicies:
-    """A store says which policies it has. Answer: Exchange."""
+class ExchangeRuleSets:
+    """A store says which rule sets it has. Answer: Exchange."""
 
     report: Exchange
 
@@ -471,8 +471,8 @@ Call = (
     | UpdateServiceSafePoint
     | ReportBackup
     | RaiseTimestamps
-    | ChangePolicy
-    | ExchangePolicies
+    | ChangeRuleSet
+    | ExchangeRuleSets
     | ReportDamage
     | GetVersionGaps
     | SetVersionGaps

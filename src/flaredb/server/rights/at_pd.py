@@ -10,16 +10,16 @@ from urllib.parse import quote
 from flaredb.engine.base import CF_DEFAULT
 from flaredb.model.grants import RIGHTS, Access, Rights
 from flaredb.pd.cluster.gc import GC_WORKER
-from flaredb.pd.cluster.policies import UNSURE
-from flaredb.pd.cluster.state import CONFLICTING_POLICIES_KEY, POLICIES_KEY, POLICIES_UNSURE_KEY
+from flaredb.pd.cluster.rule_sets import UNSURE
+from flaredb.pd.cluster.state import CONFLICTING_RULE_SETS_KEY, RULE_SETS_KEY, RULE_SETS_UNSURE_KEY
 from flaredb.security.rights import Caller
 from flaredb.server.grpc.call import Status
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.rights.table import RightsTable
-from flaredb.wire.policies import NO_POLICY, ConflictingPolicy, Policies
 from flaredb.wire.records import load_record
+from flaredb.wire.rule_sets import NO_RULE_SET, ConflictingRuleSet, RuleSets
 
 FOR_CLIENT = "flaredb-for-client"
 """Header in which a member names the client whose call it passes on: its host, a space, and its name in hex."""
@@ -93,15 +93,15 @@ class PdRights:
 
     def is_unsure(self) -> bool:
         """True while a rebuilt PD has not heard the stores."""
-        row = self._loop.member.store.engine.get(CF_DEFAULT, POLICIES_UNSURE_KEY)
+        row = self._loop.member.store.engine.get(CF_DEFAULT, RULE_SETS_UNSURE_KEY)
         return row is not None and load_record(row, bool)
 
     def _current(self) -> RightsTable:
         engine = self._loop.member.store.engine
-        own, others = rows = engine.get(CF_DEFAULT, POLICIES_KEY), engine.get(CF_DEFAULT, CONFLICTING_POLICIES_KEY)
+        own, others = rows = engine.get(CF_DEFAULT, RULE_SETS_KEY), engine.get(CF_DEFAULT, CONFLICTING_RULE_SETS_KEY)
         if own is not None and rows != self._rows:
-            conflicting = load_record(others, list[ConflictingPolicy]) if others else []
-            data = load_record(own, Policies).get(RIGHTS, NO_POLICY).data
-            self._table.take(data, *(each.policy.data for each in conflicting if each.name == RIGHTS))
+            conflicting = load_record(others, list[ConflictingRuleSet]) if others else []
+            data = load_record(own, RuleSets).get(RIGHTS, NO_RULE_SET).data
+            self._table.take(data, *(each.rule_set.data for each in conflicting if each.name == RIGHTS))
             self._rows = rows
         return self._table

@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 
 def rights_in(data: bytes) -> Rights:
-    """The rights in the data of their policy. Errors: StateCorrupted."""
+    """The rights in the data of their rule set. Errors: StateCorrupted."""
     return load_record(data, Rights) if data else Rights()
 
 
@@ -39,7 +39,7 @@ class RightsTable:
         """By name: when its period began, and the refusals since."""
 
     def take(self, *versions: bytes) -> None:
-        """Go by the data of the policy; of several versions, by what all allow. Errors: StateCorrupted."""
+        """Go by the data of the rule set; of several versions, by what all allow. Errors: StateCorrupted."""
         self.rights = reduce(narrowest, map(rights_in, versions))
         self._accesses = {}
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from flaredb.model.client_limits import CLIENT_LIMITS, ClientLimit, ClientLimits
 from flaredb.model.errors import Denied
 from flaredb.model.grants import RIGHTS, Grant, Rights
-from flaredb.pd.cluster.messages import ChangePolicy
+from flaredb.pd.cluster.messages import ChangeRuleSet
 from flaredb.security.rights import Caller
 from flaredb.server.listener_access import Security
 from flaredb.server.rights.table import RightsTable
@@ -49,13 +49,13 @@ PATCHES: list[Patch] = [(Security, "caller_of", _caller_of), (RightsTable, "note
 
 def enforce(cluster: SimCluster) -> None:
     """Tell PD the rights and limits, and wait until all stores have them. Errors: Violation."""
-    policies = {CLIENT_LIMITS: dump_record(ClientLimits(LIMITS)), RIGHTS: dump_record(Rights(True, GRANTS, bytes(32)))}
+    rule_sets = {CLIENT_LIMITS: dump_record(ClientLimits(LIMITS)), RIGHTS: dump_record(Rights(True, GRANTS, bytes(32)))}
     for _ in range(PATIENCE_SECONDS):
-        if all(node.store and node.server.policies._all.keys() >= policies.keys() for node in cluster.stores):
+        if all(node.store and node.server.rule_sets._all.keys() >= rule_sets.keys() for node in cluster.stores):
             return
-        for name, data in policies.items():
-            if cluster.pd.core is not None and name not in cluster.pd.core.policies:
-                change = ChangePolicy(name, lambda _old, data=data: data, "admin", "")  # type: ignore[misc]
+        for name, data in rule_sets.items():
+            if cluster.pd.core is not None and name not in cluster.pd.core.rule_sets:
+                change = ChangeRuleSet(name, lambda _old, data=data: data, "admin", "")  # type: ignore[misc]
                 cluster.pd.call("admin", change, lambda _answer: None, 1_000)
         cluster.world.run_until(cluster.world.now_us + SECOND)
     raise Violation(f"the stores do not get their rights within {PATIENCE_SECONDS} s")

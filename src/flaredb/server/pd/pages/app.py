@@ -37,7 +37,7 @@ from flaredb.server.pd.pages.rights import RightsPages
 from flaredb.server.pd.pages.roll_call import RollCallPages
 from flaredb.server.pd.pages.stores import StorePages, UnknownStore
 from flaredb.server.pd.pages.traffic import TrafficPages
-from flaredb.server.pd.policy_service import PolicyService
+from flaredb.server.pd.rule_set_service import RuleSetService
 from flaredb.server.rights.at_pd import PdRights
 from flaredb.status.pd_http import PdRefused, PdUnreachable
 
@@ -57,10 +57,10 @@ Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 def make_app(
-    api: PdApi, ask: Ask, security: Security = NO_SECURITY, policies: PolicyService | None = None
+    api: PdApi, ask: Ask, security: Security = NO_SECURITY, rule_sets: RuleSetService | None = None
 ) -> web.Application:
     """Make the HTTP application. It reads from ``api`` and passes calls to the core by ``ask``."""
-    policies = policies or PolicyService(api.loop)
+    rule_sets = rule_sets or RuleSetService(api.loop)
     browsing = PdBrowsing(api, security)
     looker, roll_calls = (
         Looker(address_of_url(api.client_url), security.outgoing),
@@ -88,8 +88,8 @@ def make_app(
         FactsPages(ask, api, roll_calls),
         GcPages(ask),
         HoldPages(ask, api, security.outgoing),
-        RightsPages(api.loop, policies, security),
-        ClientLimitPages(api.loop, policies, security),
+        RightsPages(api.loop, rule_sets, security),
+        ClientLimitPages(api.loop, rule_sets, security),
         MemberPages(ask, api.loop, security.outgoing),
         ConsolePages(api, looker),
     ):

@@ -21,9 +21,9 @@ from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.pages import bodies
 from flaredb.server.pd.pages.answers import API, json_answer
 from flaredb.server.pd.pages.rights import NAME_CHARACTERS_MAX
-from flaredb.server.pd.policy_service import PolicyService
-from flaredb.wire.policies import NO_POLICY
+from flaredb.server.pd.rule_set_service import RuleSetService
 from flaredb.wire.records import dump_record, load_record
+from flaredb.wire.rule_sets import NO_RULE_SET
 
 RATE_MAX = 1 << 53
 _RATES = ClientLimit.__struct_fields__
@@ -35,10 +35,10 @@ Limits = dict[str, ClientLimit]
 class ClientLimitPages:
     """One method per page. A change answers {"unconfirmed_stores": [...]}: the stores that do not have it yet."""
 
-    def __init__(self, loop: PdLoop, policies: PolicyService, security: Security) -> None:
+    def __init__(self, loop: PdLoop, rule_sets: RuleSetService, security: Security) -> None:
         self._security = security
         self._loop = loop
-        self._policies = policies
+        self._rule_sets = rule_sets
 
     def routes(self) -> Iterator[web.RouteDef]:
         """All routes."""
@@ -48,7 +48,7 @@ class ClientLimitPages:
 
     async def show(self, _request: web.Request) -> web.Response:
         """All limits. A rate of 0 is not limited."""
-        limits = _read(self._loop.core.policies.get(CLIENT_LIMITS, NO_POLICY).data)
+        limits = _read(self._loop.core.rule_sets.get(CLIENT_LIMITS, NO_RULE_SET).data)
         return json_answer([{"client": name, **asdict(limit)} for name, limit in sorted(limits.items())])
 
     async def set(self, request: web.Request) -> web.Response:
@@ -77,7 +77,7 @@ class ClientLimitPages:
         return await self._change(change, author, f"unlimit {name}")
 
     async def _change(self, change: Callable[[Limits], Limits], author: str, description: str) -> web.Response:
-        late = await self._policies.change(
+        late = await self._rule_sets.change(
             CLIENT_LIMITS, lambda data: dump_record(ClientLimits(change(_read(data)))), author, description
         )
         return json_answer({"unconfirmed_stores": late})

@@ -11,7 +11,7 @@ from itertools import islice
 
 from aiohttp import web
 
-from flaredb.pd.cluster.policies import UNSURE
+from flaredb.pd.cluster.rule_sets import UNSURE
 from flaredb.server.listener_access import Security
 from flaredb.server.pd.console.looking import Looker
 from flaredb.server.pd.pages.answers import API, json_answer, refusal

@@ -114,7 +114,7 @@ class FactsPages:
             backups=_backups(api.backups(), found.has_raw, now_s, clocks["time"]),
             wrong_clocks=wrong_clocks(api.loop.member, core.time.clock),
             timestamps_ahead_s=clocks["timestamps_ahead_seconds"],
-            policy_conflicts=tuple((each.name, tuple(each.store_ids)) for each in core.conflicting_policies),
+            policy_conflicts=tuple((each.name, tuple(each.store_ids)) for each in core.conflicting_rule_sets),
             damage=tuple(core.damage),
             unready=(*found.unready, *unready_by_heartbeat(statuses, found)),
         )

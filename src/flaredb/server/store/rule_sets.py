@@ -1,4 +1,4 @@
-"""A store's copy of the policies (wire/policies.py): kept on disk, and renewed from PD."""
+"""A store's copy of the rule sets (wire/rule_sets.py): kept on disk, and renewed from PD."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import logging
 from collections.abc import Callable
 
 from flaredb.engine.base import CF_META, Engine
-from flaredb.model.keys import POLICIES_KEY
+from flaredb.model.keys import RULE_SETS_KEY
 from flaredb.rpc.background import Background
 from flaredb.rpc.errors import RpcError
 from flaredb.rpc.log_event import log_event
 from flaredb.rpc.pd import PdClient, PdError
 from flaredb.wire.http2 import Status
-from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, Exchange, Policies, newer_than, versions_of
 from flaredb.wire.records import dump_record, load_record
+from flaredb.wire.rule_sets import EXCHANGE_RULE_SETS, HOLD_SECONDS, Exchange, RuleSets, newer_than, versions_of
 
 PROMPT_SECONDS = HOLD_SECONDS - 1
 """PD does not delay its answer to a call with so little time."""
@@ -25,8 +25,8 @@ RETRY_SECONDS = 0.5
 log = logging.getLogger(__name__)
 
 
-class StorePolicies:
-    """A store's side of the exchange of policies. It saves each new version, and tells those that follow it.
+class StoreRuleSets:
+    """A store's side of the exchange of rule sets. It saves each new version, and tells those that follow it.
 
     Use it on the event loop's thread only. Errors of the constructor: EngineError, StateCorrupted.
     """
@@ -38,14 +38,14 @@ class StorePolicies:
         self._has_tls = has_tls
         self._lacks_cipher = lacks_cipher
         self._background = Background(log)
-        data = engine.get(CF_META, POLICIES_KEY)
-        self._all: Policies = {} if data is None else load_record(data, Policies)
+        data = engine.get(CF_META, RULE_SETS_KEY)
+        self._all: RuleSets = {} if data is None else load_record(data, RuleSets)
         self._at_pd = versions_of(self._all)
         self._refusal = ""
         self._users: dict[str, Callable[[bytes], None]] = {}
 
     def follow(self, name: str, take: Callable[[bytes], None]) -> None:
-        """Call ``take`` with the data of a policy: now if there is one, and after each change."""
+        """Call ``take`` with the data of a rule set: now if there is one, and after each change."""
         self._users[name] = take
         if name in self._all:
             take(self._all[name].data)
@@ -72,7 +72,7 @@ class StorePolicies:
         news = newer_than(self._all, self._at_pd)
         report = Exchange(versions, news, pd.cluster_id, self._store_id, self._has_tls, self._lacks_cipher)
         try:
-            call = pd.channel(await pd.leader()).unary_unary(EXCHANGE_POLICIES)
+            call = pd.channel(await pd.leader()).unary_unary(EXCHANGE_RULE_SETS)
             answer = load_record(await call(dump_record(report), timeout=timeout_s), Exchange)
         except PdError:
             return False
@@ -83,19 +83,19 @@ class StorePolicies:
             return error.code is Status.UNIMPLEMENTED and timeout_s == PROMPT_SECONDS  # TiKV's PD has none
         self._at_pd = answer.versions
         newer = newer_than(answer.newer, versions)
-        if not all(policy.includes(versions.get(name, 0)) for name, policy in newer.items()):
+        if not all(rule_set.includes(versions.get(name, 0)) for name, rule_set in newer.items()):
             return False
         if newer:
             self._take(newer)
         return True
 
-    def _take(self, newer: Policies) -> None:
-        for name, policy in newer.items():
+    def _take(self, newer: RuleSets) -> None:
+        for name, rule_set in newer.items():
             if name in self._users:
-                self._users[name](policy.data)
-            log_event(log, logging.INFO, "policy applied", setting=name, change=policy.change, author=policy.author)
+                self._users[name](rule_set.data)
+            log_event(log, logging.INFO, "policy applied", setting=name, change=rule_set.change, author=rule_set.author)
         batch = self._engine.batch()
-        batch.put(CF_META, POLICIES_KEY, dump_record(self._all | newer))
+        batch.put(CF_META, RULE_SETS_KEY, dump_record(self._all | newer))
         self._engine.write(batch)
         self._engine.sync()
         self._all |= newer

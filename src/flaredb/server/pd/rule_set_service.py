@@ -1,4 +1,4 @@
-"""Hands the policies to the stores, and changes them (wire/policies.py)."""
+"""Hands the rule sets to the stores, and changes them (wire/rule_sets.py)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from contextlib import suppress
 
 from flaredb.model.cluster import StoreMeta, StoreState
 from flaredb.model.grants import RIGHTS
-from flaredb.pd.cluster.messages import ChangePolicy, ExchangePolicies
-from flaredb.pd.cluster.policies import UNSETTLED
+from flaredb.pd.cluster.messages import ChangeRuleSet, ExchangeRuleSets
+from flaredb.pd.cluster.rule_sets import UNSETTLED
 from flaredb.rpc.background import Background
 from flaredb.rpc.log_event import log_event
 from flaredb.security.rights import Right
@@ -19,8 +19,8 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, UnaryHandler
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
-from flaredb.wire.policies import EXCHANGE_POLICIES, HOLD_SECONDS, NO_POLICY, Exchange
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
+from flaredb.wire.rule_sets import EXCHANGE_RULE_SETS, HOLD_SECONDS, NO_RULE_SET, Exchange
 
 HEARD_SECONDS = 2 * HOLD_SECONDS
 """A store that can reach PD asks within this time."""
@@ -31,8 +31,8 @@ DESCRIPTION_CHARACTERS_MAX = 1_000
 log = logging.getLogger(__name__)
 
 
-class PolicyService:
-    """PD's side of the exchange of policies. It knows which version each store has confirmed.
+class RuleSetService:
+    """PD's side of the exchange of rule sets. It knows which version each store has confirmed.
 
     Use it on the event loop's thread only. The methods about stores raise LeadershipLost.
     """
@@ -45,7 +45,7 @@ class PolicyService:
 
     def routes(self) -> dict[str, Route]:
         """The route by its path."""
-        return {EXCHANGE_POLICIES: Route("unary", self._serve, needed=Right.STORE | Right.PD)}
+        return {EXCHANGE_RULE_SETS: Route("unary", self._serve, needed=Right.STORE | Right.PD)}
 
     async def stop(self) -> None:
         """End all calls."""
@@ -54,24 +54,24 @@ class PolicyService:
     async def change(
         self, name: str, change: Callable[[bytes], bytes], author: str, description: str, *, settles: bool = False
     ) -> list[int]:
-        """Change a policy, and wait for the stores. Returns the ids of those that have not confirmed it.
+        """Change a rule set, and wait for the stores. Returns the ids of those that have not confirmed it.
 
         ``change`` makes the new data of the old, which is b"" at first. Errors: PdError, also those of ``change``.
         """
-        call = ChangePolicy(name, change, author, description[:DESCRIPTION_CHARACTERS_MAX], settles)
+        call = ChangeRuleSet(name, change, author, description[:DESCRIPTION_CHARACTERS_MAX], settles)
         version = (await self._loop.call(call)).version
         log_event(log, logging.WARNING, "policy changed", setting=name, change=description, author=author)
         self._wake()
 
         def has_it(report: Exchange) -> bool:
             held = report.versions.get(name, 0)
-            return held >= version and self._loop.core.policies.get(name, NO_POLICY).includes(held)
+            return held >= version and self._loop.core.rule_sets.get(name, NO_RULE_SET).includes(held)
 
         return await self.stores_that_fail(has_it)
 
     def unconfirmed(self, name: str) -> list[int]:
-        """The ids of the stores that are not known to have PD's version of a policy."""
-        version = self._loop.core.policies.get(name, NO_POLICY).version
+        """The ids of the stores that are not known to have PD's version of a rule set."""
+        version = self._loop.core.rule_sets.get(name, NO_RULE_SET).version
         good = {each for each, (_, report) in self._heard.items() if report.versions.get(name, 0) == version}
         return [store.id for store in self.stores() if store.id not in good]
 
@@ -112,7 +112,7 @@ class PolicyService:
         if report.cluster_id != self._loop.cluster_id:
             raise CallFailed(Status.FAILED_PRECONDITION, "the store belongs to another cluster")
         changed = self._changed
-        answer: Exchange = await self._loop.call(ExchangePolicies(report))
+        answer: Exchange = await self._loop.call(ExchangeRuleSets(report))
         self._heard[report.store_id] = time.monotonic(), report
         if report.newer:
             self._wake()
@@ -120,11 +120,11 @@ class PolicyService:
             with suppress(TimeoutError):
                 async with asyncio.timeout(HOLD_SECONDS):
                     await changed.wait()
-            answer = await self._loop.call(ExchangePolicies(report))
+            answer = await self._loop.call(ExchangeRuleSets(report))
         if (
             RIGHTS not in report.versions
             and self._loop.serves
-            and any(r.name == RIGHTS for r in self._loop.core.conflicting_policies)
+            and any(r.name == RIGHTS for r in self._loop.core.conflicting_rule_sets)
         ):
             raise CallFailed(Status.ABORTED, UNSETTLED)  # a new store must not serve by rights that may be too wide
         return answer

@@ -1,6 +1,8 @@
-"""Policies: small records that operators change at PD, and of which every store keeps a copy (docs/design/deploy.md).
+"""Rule sets: the access rules (model/grants.py) and the rate limits (model/client_limits.py).
 
-A store asks ``EXCHANGE_POLICIES`` again and again. Each side takes what descends from its own version, so a PD that
+Each is a small record that operators change at PD, and of which every store keeps a copy (docs/design/deploy.md).
+
+A store asks ``EXCHANGE_RULE_SETS`` again and again. Each side takes what descends from its own version, so a PD that
 was rebuilt gets them back from the stores. PD delays an answer that has no news.
 """
 
@@ -10,16 +12,16 @@ from collections.abc import Mapping
 
 import msgspec
 
-EXCHANGE_POLICIES = "/flaredb.PdPolicies/Exchange"
+EXCHANGE_RULE_SETS = "/flaredb.PdPolicies/Exchange"
 """Request and response are an Exchange as a record (records.py)."""
 
 HOLD_SECONDS = 3.0
-POLICY_BYTES_MAX = 256 * 1024
+RULE_SET_BYTES_MAX = 256 * 1024
 ANCESTORS_MAX = 1024
 
 
-class Policy(msgspec.Struct, array_like=True, frozen=True):
-    """One policy. Only its users can read ``data``. Records of 0.4 lack the fields after that."""
+class RuleSet(msgspec.Struct, array_like=True, frozen=True):
+    """One rule set. Only its users can read ``data``. Records of 0.4 lack the fields after that."""
 
     version: int = 0
     """Unix milliseconds of its last change, or more; 0: there was none."""
@@ -36,16 +38,16 @@ class Policy(msgspec.Struct, array_like=True, frozen=True):
         return version in history or version < history[0]
 
 
-class ConflictingPolicy(msgspec.Struct, array_like=True, frozen=True):
-    """A policy that some stores have in the place of PD's, while neither descends from the other."""
+class ConflictingRuleSet(msgspec.Struct, array_like=True, frozen=True):
+    """A rule set that some stores have in the place of PD's, while neither descends from the other."""
 
     name: str
-    policy: Policy
+    rule_set: RuleSet
     store_ids: tuple[int, ...]
 
 
-NO_POLICY = Policy()
-Policies = dict[str, Policy]
+NO_RULE_SET = RuleSet()
+RuleSets = dict[str, RuleSet]
 """By name."""
 
 
@@ -53,8 +55,8 @@ class Exchange(msgspec.Struct, array_like=True, frozen=True):
     """What one side has."""
 
     versions: dict[str, int]
-    """PD asks for a store's policy by leaving its name out."""
-    newer: Policies
+    """PD asks for a store's rule set by leaving its name out."""
+    newer: RuleSets
     """Those that the other side is known to lack."""
     cluster_id: int = 0
     store_id: int = 0
@@ -64,11 +66,11 @@ class Exchange(msgspec.Struct, array_like=True, frozen=True):
     """The store has TLS, but its OpenSSL lacks what rights need (server/rights/sealing.py)."""
 
 
-def versions_of(policies: Policies) -> dict[str, int]:
+def versions_of(rule_sets: RuleSets) -> dict[str, int]:
     """The version of each."""
-    return {name: policy.version for name, policy in policies.items()}
+    return {name: rule_set.version for name, rule_set in rule_sets.items()}
 
 
-def newer_than(policies: Policies, versions: Mapping[str, int]) -> Policies:
-    """The policies that are newer than these versions."""
-    return {name: policy for name, policy in policies.items() if policy.version > versions.get(name, 0)}
+def newer_than(rule_sets: RuleSets, versions: Mapping[str, int]) -> RuleSets:
+    """The rule sets that are newer than these versions."""
+    return {name: rule_set for name, rule_set in rule_sets.items() if rule_set.version > versions.get(name, 0)}
