@@ -211,7 +211,7 @@ async def destroy_versions(scene):
 
 async def fail_for_long(scene):
     await scene.stop()
-    scene.start(replace(PACE, hold_ms=500))
+    scene.start(replace(PACE, barrier_ms=500))
     await scene.saved()
     scene.place.is_down = True
     await scene.until(lambda: scene.followers and "it has failed for" in scene.error)

@@ -78,7 +78,7 @@ class PdTarget:
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
         self.engine = MemoryEngine()
-        self.core = PdCore(PdConfig(hold_ms=200), self.engine, Random(seed))
+        self.core = PdCore(PdConfig(park_ms=200), self.engine, Random(seed))
         self.loop = FakePdLoop(self.core, self.engine)
         cluster_id = int(self.core.cluster_id)
         self.hints = Hints(
@@ -183,7 +183,7 @@ class PdTarget:
 
     async def check(self) -> None:
         """What PD keeps loads again, and says the same."""
-        restarted = PdCore(PdConfig(hold_ms=200), self.engine, Random(1))
+        restarted = PdCore(PdConfig(park_ms=200), self.engine, Random(1))
         assert restarted.cluster_id == self.core.cluster_id
         assert [route.region for route in _all(restarted)] == [route.region for route in _all(self.core)]
         assert {store.meta.id for store in restarted.stores} == {store.meta.id for store in self.core.stores}

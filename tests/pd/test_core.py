@@ -171,7 +171,7 @@ def test_initial_layout_is_claimed_from_the_start_and_placed_when_enough_stores_
 
 
 def test_a_layout_that_never_comes_ends_the_scan_after_the_holding_time() -> None:
-    driver = Driver(PdConfig(initial_stores=3, hold_ms=900))
+    driver = Driver(PdConfig(initial_stores=3, park_ms=900))
     assert driver.step(EVERYTHING, GetRegion(b"k")) == []
     assert driver.core.next_deadline_ms() == 900
     driver.now_ms = 899
@@ -210,7 +210,7 @@ def test_a_region_without_a_leader_is_held_and_answered_as_soon_as_one_reports()
     answers = dict(driver.settle(Called("beat", ReportRegion(heartbeat(found, leader=1)))))
     assert answers["beat"] is None
     assert answers[GetRegion(b"k")].leader == found.peers[1]
-    assert driver.core.held_calls == 0
+    assert driver.core.parked_calls == 0
 
 
 def test_after_the_holding_time_the_first_voter_is_the_guess() -> None:
@@ -227,10 +227,10 @@ def test_after_the_holding_time_the_first_voter_is_the_guess() -> None:
 
 
 def test_at_most_so_many_calls_are_held() -> None:
-    driver = Driver(PdConfig(initial_stores=3, held_calls_max=2))
+    driver = Driver(PdConfig(initial_stores=3, parked_calls_max=2))
     calls = [Called(number, GetRegion(b"k")) for number in range(3)]
     assert driver.step(*calls) == [Answer(2, None)], "the third gets the best answer at once"
-    assert driver.core.held_calls == 2
+    assert driver.core.parked_calls == 2
 
 
 def test_an_unknown_region_id_is_not_waited_for() -> None:

@@ -52,7 +52,7 @@ def test_configurations_that_cannot_work_are_refused() -> None:
         "must ascend": PdConfig(initial_stores=3, split_keys=(b"b", b"a")),
         "comes before b'a'": PdConfig(initial_stores=3, split_keys=(b"a", b"a")),
         "empty key": PdConfig(initial_stores=3, split_keys=(b"", b"a")),
-        "clients give up": PdConfig(hold_ms=2_000),
+        "clients give up": PdConfig(park_ms=2_000),
     }.items():
         with pytest.raises(ConfigError, match=words):
             config.validate()

@@ -86,10 +86,10 @@ def test_splits_and_new_stores_go_on_though_a_region_has_no_leader() -> None:
     driver = driver.restart(CONFIG)
     driver.settle()
     report(driver, regions[0])
-    driver.now_ms = CONFIG.hold_ms - 1
+    driver.now_ms = CONFIG.park_ms - 1
     asked = AllocIds()
     assert driver.settle(asked) == []
-    driver.now_ms += CONFIG.hold_ms
+    driver.now_ms += CONFIG.park_ms
     ((token, granted),) = driver.settle()
     assert token == asked
     assert granted > last + UNSURE_GAP, "whatever the region without a leader is called"
@@ -102,7 +102,7 @@ def test_a_split_is_refused_while_regions_may_be_unknown_and_not_for_ever() -> N
     driver = driver.restart(CONFIG)
     report(driver, regions[0])
     assert driver.settle(AskBatchSplit(regions[0], 1)) == []
-    driver.now_ms += CONFIG.hold_ms
+    driver.now_ms += CONFIG.park_ms
     ((_, refused),) = driver.settle()
     assert isinstance(refused, PdError)
     assert "which ids are in use" in refused.message

@@ -81,7 +81,7 @@ def test_a_call_waits_for_a_store_that_is_about_to_report():
     group.round(REPORTS_DUE_MS)
     asked_ms = group.now_ms
     assert group.ask_surely(GetStore(3)).meta.address.endswith(":0")
-    assert group.now_ms - asked_ms < PdConfig().hold_ms
+    assert group.now_ms - asked_ms < PdConfig().park_ms
 
 
 def test_no_leader_of_a_copied_group_names_the_servers_of_the_original():

@@ -133,7 +133,7 @@ async def running_pd(directory: Path, **flags: Any) -> AsyncIterator[PdRig]:
 
 def hold_long(rig: PdRig) -> None:
     """From now on PD holds calls for longer than their callers wait, so that only news can end the wait."""
-    rig.node.loop.core._waiting._hold_ms = 4 * int(HANG_S * 1000)
+    rig.node.loop.core._waiting._park_ms = 4 * int(HANG_S * 1000)
 
 
 @contextmanager

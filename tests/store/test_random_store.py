@@ -62,7 +62,7 @@ class FaultyCluster(Cluster):
             raft_max_election_timeout_ticks=self.rng.choice((12, 20)),
             raft_log_gc_threshold=self.rng.choice((5, 50)),
             raft_log_gc_tick_interval_ms=100,
-            hold_ms=200,
+            park_ms=200,
             read_timeout_ms=400,
             write_timeout_ms=1_000,
             batch_entry_size_bytes=self.rng.choice((40, 1 << 20)),

@@ -227,7 +227,7 @@ def test_a_request_waits_for_a_leader_and_is_refused_at_its_deadline(cluster: Cl
     refused = cluster.call(survivor, LEFT, Get(0, b"a"))
     assert isinstance(refused, NotLeader)
     assert refused.leader is None
-    assert CONFIG.hold_ms <= cluster.now_ms - asked_ms <= CONFIG.hold_ms + 200
+    assert CONFIG.park_ms <= cluster.now_ms - asked_ms <= CONFIG.park_ms + 200
 
 
 def test_a_held_write_goes_through_once_a_leader_is_elected(cluster: Cluster) -> None:
@@ -263,7 +263,7 @@ def test_a_held_request_is_redirected_when_the_leader_speaks_again(cluster: Clus
     cluster.round()
     assert token not in follower.answers
     cluster.drop = lambda envelope: False
-    cluster.run_until(lambda: token in follower.answers, limit_ms=CONFIG.hold_ms // 2)
+    cluster.run_until(lambda: token in follower.answers, limit_ms=CONFIG.park_ms // 2)
     assert follower.answers[token].leader.store_id == 1
 
 

@@ -1,7 +1,7 @@
 """Creates a backup of one moment of a cluster, while it serves.
 
-All stores hold their writes for some milliseconds (store/writes/hold.py). In that time each opens a view of its rows.
-Once all have one, writes go on, and each store proves that it has led its regions until then. If any hold ended too
+All stores pause their writes for some milliseconds (store/writes/pause.py). In that time each opens a view of its rows.
+Once all have one, writes go on, and each store proves that it has led its regions until then. If any pause ended too
 early, or a region had no leader, the backup tries all of this again. Then it reads the rows from the leaders' views,
 without hurry. If a store loses its view meanwhile, the backup takes a new moment and keeps the chunks that still fit.
 """
@@ -50,11 +50,11 @@ from flaredb.model.version_gaps import VersionGap
 from flaredb.rpc.backup import BackupDenied, BackupFailed, StoreBackup
 from flaredb.rpc.pd import PdClient
 from flaredb.rpc.shielding import shielded
-from flaredb.wire.backup_stream import Held, Hold, Led, Read, Release, Released, RowsChunk
+from flaredb.wire.backup_stream import Led, Pause, Paused, Read, Release, Released, RowsChunk
 from flaredb.wire.snapshots import decode_chunk, encode_chunk
 from flaredb.wire.states import decode_region
 
-HOLD_MS = 1_000
+PAUSE_MS = 1_000
 ATTEMPTS_MAX = 20
 """Of copying the rows. A rolling restart may cost one for each store."""
 
@@ -259,7 +259,7 @@ def _publish(storage: Storage, manifest: Manifest, marker: BackupMarker) -> None
 async def _catch_cut(pd: PdClient, options: Options, open_streams: AsyncExitStack) -> _Cut:
     """Open a view of one moment on all stores. The streams stay open, and ``open_streams`` closes them."""
     deadline_s = time.monotonic() + MOMENT_S_MAX
-    hold_ms = HOLD_MS
+    pause_ms = PAUSE_MS
     while True:
         streams = {
             store.id: StoreBackup(store.id, store.address, pd.tls)
@@ -270,12 +270,12 @@ async def _catch_cut(pd: PdClient, options: Options, open_streams: AsyncExitStac
         for stream in streams.values():
             closing.push_async_callback(stream.close)
         try:
-            cut = await _try_cut(pd, [*streams.values()], options, hold_ms)
+            cut = await _try_cut(pd, [*streams.values()], options, pause_ms)
         except FlareDBError as error:
             await closing.aclose()
             if not error.retryable or time.monotonic() > deadline_s:
                 raise
-            hold_ms = 2 * HOLD_MS  # it must cover the replication of the writes under way, and a round trip
+            pause_ms = 2 * PAUSE_MS  # it must cover the replication of the writes under way, and a round trip
             await asyncio.sleep(ATTEMPT_PAUSE_S)
         except BaseException:
             await closing.aclose()
@@ -289,27 +289,27 @@ def _may_lead(store: StoreMeta) -> bool:
     return bool(store.address) and not store.replaced_by
 
 
-async def _try_cut(pd: PdClient, streams: Sequence[StoreBackup], options: Options, hold_ms: int) -> _Cut:
+async def _try_cut(pd: PdClient, streams: Sequence[StoreBackup], options: Options, pause_ms: int) -> _Cut:
     """Try once to open the views. Errors: BackupFailed; PdError."""
     # A store that is down leads nothing. Whether one is missing shows in the regions. To find out that a machine is
-    # gone may take longer than writes can be held, so that comes first.
+    # gone may take longer than writes can be paused, so that comes first.
     connected = await asyncio.gather(*(stream.connect() for stream in streams), return_exceptions=True)
     streams = [stream for stream, error in zip(streams, connected, strict=True) if error is None]
     await _check_no_restore(pd, options)
     created_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     cut = _Cut(versions_until=await pd.min_ts(), created_at=created_at, offset=pd.offset)
-    answers = await asyncio.gather(*(stream.ask(Hold(hold_ms)) for stream in streams), return_exceptions=True)
-    held = [(stream, answer) for stream, answer in zip(streams, answers, strict=True) if isinstance(answer, Held)]
+    answers = await asyncio.gather(*(stream.ask(Pause(pause_ms)) for stream in streams), return_exceptions=True)
+    paused = [(stream, answer) for stream, answer in zip(streams, answers, strict=True) if isinstance(answer, Paused)]
     # This is the moment: all views are open, and no write was answered since the first of them. PD gives its timestamp
     # while writes go on already. It is above those of all commits in the rows, because a restored cluster must have
     # reached it. Transactions of the next milliseconds may be below it and not in the backup.
     timestamp, *released = await asyncio.gather(
-        pd.min_ts(), *(stream.ask(Release()) for stream, _ in held), return_exceptions=True
+        pd.min_ts(), *(stream.ask(Release()) for stream, _ in paused), return_exceptions=True
     )
     for denial in answers:
         if isinstance(denial, BackupDenied):
             raise denial
-    for stream, answer in held:
+    for stream, answer in paused:
         cut.safe_point = max(cut.safe_point, answer.safe_point)
         for led in answer.led:
             region = decode_region(led.region)

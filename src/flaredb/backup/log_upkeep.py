@@ -38,7 +38,7 @@ class Pace:
     file_bytes: int = 8 * MIB
     """Of the changes in one file, as they count in memory. One round of the watch may add to it."""
 
-    hold_ms: int = 3_600_000
+    barrier_ms: int = 3_600_000
     """How long garbage collection waits for a log that fails or is behind."""
 
     upkeep_ms: int = 300_000

@@ -95,7 +95,7 @@ class PdCore:
             self.stores.await_reports()
         if self._state.write_staged():
             rows.sync()
-        self._waiting = WaitingCalls(config.hold_ms, config.held_calls_max)
+        self._waiting = WaitingCalls(config.park_ms, config.parked_calls_max)
         self._early: list[Called] = []
         """Calls for timestamps in the first seconds of a leader, while the time is not known or below the bound."""
         self._sync_sequence = 0
@@ -242,7 +242,7 @@ class PdCore:
         return self._handlers.scheduling
 
     @property
-    def held_calls(self) -> int:
+    def parked_calls(self) -> int:
         """Number of calls that wait because their answer is not known yet."""
         return len(self._waiting) + len(self._early)
 
@@ -338,7 +338,7 @@ class PdCore:
                 return
             result = result.best
         if isinstance(result, Job):
-            result.hold(called.token)
+            result.park(called.token)
         elif type(called.call) is TakeTimestamps and self._is_sure(called.call.stamp):
             self._timestamps.append(Answer(called.token, result))
         else:

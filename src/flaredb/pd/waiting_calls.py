@@ -14,8 +14,8 @@ from flaredb.pd.cluster.messages import Called
 class WaitingCalls:
     """Queue of waiting calls, oldest first. Invariant: deadlines ascend, because every call waits equally long."""
 
-    def __init__(self, hold_ms: int, calls_max: int) -> None:
-        self._hold_ms = hold_ms
+    def __init__(self, park_ms: int, calls_max: int) -> None:
+        self._park_ms = park_ms
         self._calls_max = calls_max
         self._waiting: deque[tuple[int, Called]] = deque()
 
@@ -29,9 +29,9 @@ class WaitingCalls:
 
     def add(self, called: Called, now_ms: int) -> bool:
         """Let the call wait. False if it must be answered now, because too many calls wait or waiting is off."""
-        if not self._hold_ms or len(self._waiting) >= self._calls_max:
+        if not self._park_ms or len(self._waiting) >= self._calls_max:
             return False
-        self._waiting.append((now_ms + self._hold_ms, called))
+        self._waiting.append((now_ms + self._park_ms, called))
         return True
 
     def take_due(self, now_ms: int) -> list[Called]:

@@ -46,7 +46,7 @@ from flaredb.wire.records import dump_record
 RETRY_MS = 50
 """Time between two attempts to create the core after a write has failed."""
 
-HELD_CALLS_MAX = 10_000
+PARKED_CALLS_MAX = 10_000
 """Calls that wait for the core of a new leader."""
 
 EXIT_REMOVED = 1
@@ -247,7 +247,7 @@ class PdMember:
         return inputs
 
     def _take_call(self, called: pd.Called) -> None:
-        if not self._term or len(self._core_inputs) >= HELD_CALLS_MAX:
+        if not self._term or len(self._core_inputs) >= PARKED_CALLS_MAX:
             self._effects.append(pd.Answer(called.token, NOT_LEADING))
             return
         self._open[called.token] = None

@@ -100,7 +100,7 @@ class PdClientTimes:
     """Timeouts and delays of a PdClient, in milliseconds."""
 
     call_timeout_ms: int = 3_000
-    """Timeout of one attempt. PD itself may hold a call for about a second."""
+    """Timeout of one attempt. PD itself may park a call for about a second."""
 
     retry_window_ms: int = 5_000
     """How long a call is retried while PD cannot be reached."""

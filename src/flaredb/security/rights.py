@@ -68,7 +68,7 @@ class Caller:
         return self.name or self.host
 
     def described(self, reported: str = "") -> str:
-        """For operators: what it has ``reported`` of itself, its address, and the name in its certificate."""
+        """For operators: what it has reported of itself, its address, and the name in its certificate."""
         certificate = f" with the certificate {self.name}" if self.name else ""
         return f"{reported or 'a client'} at {self.host or 'this machine'}{certificate}"
 

@@ -54,7 +54,7 @@ class StoreConfig(Section, frozen=True, kw_only=True):
     See docs/design/leaders.md#slow-disks.
     """
 
-    hold_ms: int = 1000
+    park_ms: int = 1000
     """How long a request may wait for a leader to be known or a region to be created."""
 
     read_timeout_ms: int = 2000

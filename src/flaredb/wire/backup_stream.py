@@ -16,8 +16,8 @@ from flaredb.wire.admin import SERVICE
 BACKUP_PATH = f"/{SERVICE}/Backup"
 
 
-class Hold(msgspec.Struct, tag="hold", frozen=True):
-    """Hold the store's writes for at most so long. Answer: Held once the store is quiet and has opened a view of the
+class Pause(msgspec.Struct, tag="hold", frozen=True):
+    """Pause the store's writes for at most so long. Answer: Paused once the store is quiet and has opened a view of the
     rows, or Failed."""
 
     duration_ms: int
@@ -25,7 +25,7 @@ class Hold(msgspec.Struct, tag="hold", frozen=True):
 
 class Release(msgspec.Struct, tag="release", frozen=True):
     """Let writes go on, then confirm that the store has led all the time what it said. Answer: Released if so, and if
-    writes were held until now, or else Failed."""
+    writes were paused until now, or else Failed."""
 
 
 class Read(msgspec.Struct, tag="read", frozen=True):
@@ -40,7 +40,7 @@ class Read(msgspec.Struct, tag="read", frozen=True):
     """Users' keys to which the rows are limited, whatever their family. Empty: no bound."""
 
 
-Request = Hold | Release | Read
+Request = Pause | Release | Read
 
 
 class Led(msgspec.Struct, frozen=True):
@@ -54,8 +54,8 @@ class Led(msgspec.Struct, frozen=True):
     """Last entry applied to the rows."""
 
 
-class Held(msgspec.Struct, tag="held", frozen=True):
-    """Writes are held, everything in the logs is applied, and the view is open."""
+class Paused(msgspec.Struct, tag="held", frozen=True):
+    """Writes are paused, everything in the logs is applied, and the view is open."""
 
     led: list[Led]
     process: int = 0
@@ -69,7 +69,7 @@ class Released(msgspec.Struct, tag="released", frozen=True):
     """Writes go on, and the view is that of the moment."""
 
     held_ms: int
-    """How long the store's writes were held."""
+    """How long the store's writes were paused."""
 
 
 class Done(msgspec.Struct, tag="done", frozen=True):
@@ -77,12 +77,12 @@ class Done(msgspec.Struct, tag="done", frozen=True):
 
 
 class Failed(msgspec.Struct, tag="failed", frozen=True):
-    """The request is not carried out; a new attempt from Hold on may succeed."""
+    """The request is not carried out; a new attempt from Pause on may succeed."""
 
     reason: str
 
 
-Answer = Held | Released | Done | Failed
+Answer = Paused | Released | Done | Failed
 
 _CHUNK = b"\x01"
 _ANSWER = b"\x02"

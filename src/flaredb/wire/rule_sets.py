@@ -15,7 +15,7 @@ import msgspec
 EXCHANGE_RULE_SETS = "/flaredb.PdPolicies/Exchange"
 """Request and response are an Exchange as a record (records.py)."""
 
-HOLD_SECONDS = 3.0
+LONG_POLL_SECONDS = 3.0
 RULE_SET_BYTES_MAX = 256 * 1024
 ANCESTORS_MAX = 1024
 

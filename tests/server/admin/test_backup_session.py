@@ -13,8 +13,8 @@ from flaredb.server.admin.backup import BackupSession
 from flaredb.store.messages import AdminReceived, RequestsReceived
 from flaredb.store.txn.read_times import ReadTimes
 from flaredb.store.txn.safe_point import stage_safe_point
-from flaredb.store.writes.hold import CheckHold, HoldState, HoldWrites, LedRegion, ReleaseWrites
-from flaredb.wire.backup_stream import Failed, Held, Hold, Release, Released
+from flaredb.store.writes.pause import CheckPause, LedRegion, PauseState, PauseWrites, ResumeWrites
+from flaredb.wire.backup_stream import Failed, Pause, Paused, Release, Released
 from tests.store.harness import region
 
 REGION = region(1)
@@ -23,10 +23,10 @@ REGION = region(1)
 class Core:
     """Answers as a store that leads one region, in the terms given for each look."""
 
-    def __init__(self, terms: list[int], was_held: bool = True) -> None:
+    def __init__(self, terms: list[int], was_paused: bool = True) -> None:
         self.asked: list[str] = []
         self._terms = terms
-        self._was_held = was_held
+        self._was_held = was_paused
         self.engine = MemoryEngine()
         self.session = BackupSession(self.submit, self.engine, StoreId(1))
 
@@ -36,11 +36,11 @@ class Core:
                 self._answer(request.token, "a read", None)
             return
         assert isinstance(item, AdminReceived)
-        if isinstance(item.command, CheckHold):
+        if isinstance(item.command, CheckPause):
             led = LedRegion(REGION, self._terms.pop(0), 7)
-            self._answer(item.token, "CheckHold", HoldState(True, (), (led,)))
+            self._answer(item.token, "CheckPause", PauseState(True, (), (led,)))
         else:
-            answer = self._was_held if isinstance(item.command, ReleaseWrites) else isinstance(item.command, HoldWrites)
+            answer = self._was_held if isinstance(item.command, ResumeWrites) else isinstance(item.command, PauseWrites)
             self._answer(item.token, type(item.command).__name__, answer)
 
     def _answer(self, token: Any, asked: str, result: Any) -> None:
@@ -50,26 +50,26 @@ class Core:
 
     def run(self) -> tuple[Any, Any]:
         async def both() -> tuple[Any, Any]:
-            return await self.session._answer(Hold(1_000)), await self.session._answer(Release())
+            return await self.session._answer(Pause(1_000)), await self.session._answer(Release())
 
         return asyncio.run(both())
 
 
 def test_writes_go_on_before_the_leadership_is_proved() -> None:
     core = Core([3, 3])
-    held, released = core.run()
-    assert isinstance(held, Held)
+    paused, released = core.run()
+    assert isinstance(paused, Paused)
     assert isinstance(released, Released)
-    assert core.asked == ["HoldWrites", "CheckHold", "ReleaseWrites", "a read", "CheckHold"]
+    assert core.asked == ["PauseWrites", "CheckPause", "ResumeWrites", "a read", "CheckPause"]
 
 
 @pytest.mark.parametrize(
-    ("terms", "was_held", "reason"),
+    ("terms", "was_paused", "reason"),
     [([3, 5], True, "another leader"), ([3, 3], False, "long enough")],
     ids=["led again after another leader", "the hold ended too early"],
 )
-def test_a_view_that_may_lack_writes_is_refused(terms: list[int], was_held: bool, reason: str) -> None:
-    _, answer = Core(terms, was_held).run()
+def test_a_view_that_may_lack_writes_is_refused(terms: list[int], was_paused: bool, reason: str) -> None:
+    _, answer = Core(terms, was_paused).run()
     assert isinstance(answer, Failed)
     assert reason in answer.reason
 

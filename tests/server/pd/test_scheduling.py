@@ -124,7 +124,7 @@ async def test_an_order_goes_out_on_the_stream_of_its_store(pd: PdRig) -> None:
     streams.send(StoreId(1), order(2))
     assert (streams.sent, streams.dropped) == (0, 1)
     await stream.write(heartbeat_pb(pd, first))
-    await until(lambda: pd.node.loop.core.held_calls == 0 and StoreId(1) in streams.bound())
+    await until(lambda: pd.node.loop.core.parked_calls == 0 and StoreId(1) in streams.bound())
     pd.node.loop.on_order(StoreId(1), order(2))
     response = await stream.read()
     assert response.header.cluster_id == pd.cluster_id

@@ -276,11 +276,11 @@ async def test_a_lookup_waits_for_the_leader(pd: PdRig) -> None:
     first = await pd.bootstrap()
     hold_long(pd)
     lookup = asyncio.ensure_future(pd.call("GetRegion", region_key=b"x"))
-    await until(lambda: pd.node.loop.core.held_calls == 1)
+    await until(lambda: pd.node.loop.core.parked_calls == 1)
     await pd.report(first)
     response = await lookup
     assert response.leader.id == first.peers[0].id
-    assert pd.node.loop.core.held_calls == 0
+    assert pd.node.loop.core.parked_calls == 0
 
 
 async def test_query_region_answers_each_request_in_order(pd: PdRig) -> None:
@@ -457,7 +457,7 @@ async def test_an_initial_layout_reaches_the_stores_that_poll_for_it(tmp_path: P
         assert (await pd.call("IsBootstrapped")).bootstrapped
         hold_long(pd)
         poll = asyncio.ensure_future(pd.call("ScanRegions"))
-        await until(lambda: pd.node.loop.core.held_calls == 1)
+        await until(lambda: pd.node.loop.core.parked_calls == 1)
         for store_id in (1, 2, 3):
             await pd.call("PutStore", store=store_to_pb(store(store_id)))
         regions = (await poll).region_metas

@@ -148,7 +148,7 @@ async def test_request_before_the_first_regions_waits_for_them(
     """PD lists nothing yet: a client's first call is held, not refused."""
     usual = StoreSettings.core.fget
     assert usual is not None
-    monkeypatch.setattr(StoreSettings, "core", property(lambda given: usual(given).changed(hold_ms=30_000)))
+    monkeypatch.setattr(StoreSettings, "core", property(lambda given: usual(given).changed(park_ms=30_000)))
     listed, pd.regions = pd.regions, []
     async with running(settings_for(tmp_path, pd)) as node:
         put = asyncio.ensure_future(call(node, "RawPut", listed[0], key=b"a", value=b"early"))

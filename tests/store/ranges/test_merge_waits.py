@@ -10,7 +10,7 @@ from flaredb.model.errors import EpochNotMatch, NotLeader, RegionError
 from flaredb.model.orders import MergeInto, RegionOrder, TransferLeader
 from flaredb.store.config import StoreConfig
 from flaredb.store.messages import OrderReceived, Sync, SyncDone
-from flaredb.store.ranges.merging import HOLD_FROM_MS, HOLD_UNTIL_MS, MERGED, PATIENCE_MS
+from flaredb.store.ranges.merging import MERGED, PATIENCE_MS, PAUSE_FROM_MS, PAUSE_UNTIL_MS
 from flaredb.txn.commands import Mutation, Op, Prewrite
 from tests.store.harness import Cluster, put
 from tests.store.ranges.test_merge import LEFT, RIGHT, merged_everywhere, now
@@ -76,7 +76,7 @@ def test_a_region_that_is_written_all_the_time_is_merged(kind, sync_ms):
     rig.order_as_pd()
     answers, longest_ms = rig.write_for(PATIENCE_MS, kind)
     assert rig.is_merged()
-    assert longest_ms <= HOLD_UNTIL_MS - HOLD_FROM_MS
+    assert longest_ms <= PAUSE_UNTIL_MS - PAUSE_FROM_MS
     assert {type(answer) for answer in answers.values() if isinstance(answer, RegionError)} == {EpochNotMatch}
     merged_everywhere(rig, 2)
     if kind == "raw":
@@ -92,9 +92,9 @@ def test_held_writes_go_on_if_a_replica_does_not_catch_up_and_the_store_rests_me
     rig.order_as_pd()
     busy, step = [], rig.round
     rig.round = lambda *_: (step(), busy.append(rig.leader.store.has_work()))
-    answers, longest_ms = rig.write_for(HOLD_UNTIL_MS + 300, kind)
+    answers, longest_ms = rig.write_for(PAUSE_UNTIL_MS + 300, kind)
     assert not any(isinstance(answer, RegionError) for answer in answers.values())
-    assert 500 < longest_ms <= HOLD_UNTIL_MS - HOLD_FROM_MS + 200
+    assert 500 < longest_ms <= PAUSE_UNTIL_MS - PAUSE_FROM_MS + 200
     assert sum(busy) < 10
 
 
@@ -104,7 +104,7 @@ def test_no_write_is_held_for_a_replica_whose_disk_stalls():
     rig.sync_ms = {3: 60_000}
     rig.write_for(2_000)
     rig.order_as_pd()
-    assert rig.write_for(HOLD_UNTIL_MS)[1] < 200
+    assert rig.write_for(PAUSE_UNTIL_MS)[1] < 200
 
 
 def refuse_once(rig):
@@ -159,13 +159,13 @@ def test_held_writes_are_answered_truly_if_the_leader_changes(kind):
     rig.drop = lambda envelope: (envelope.region_id, envelope.from_store) == (1, 3)
     rig.write_for(200, kind)
     rig.order_as_pd()
-    rig.write_for(HOLD_FROM_MS - 100, kind)
+    rig.write_for(PAUSE_FROM_MS - 100, kind)
     rig.run_for(300)
     prewrite = TxnWrite(Prewrite([Mutation(Op.PUT, b"held", b"v")], b"held", rig.take_ts(), 60_000, 1), 10)
     token = rig.send(rig.leader, now(rig, 1), put(b"held", b"v") if kind == "raw" else prewrite)
     rig.run_for(100)
     assert token not in rig.leader.answers
     rig.order(1, TransferLeader((LEFT.peer_on(2),)))
-    rig.run_for(HOLD_UNTIL_MS)
+    rig.run_for(PAUSE_UNTIL_MS)
     assert isinstance(rig.leader.answers[token], NotLeader)
     assert not any(key.startswith(b"held") for key, _ in rig.rows(2) + rig.rows(2, "txn-lock"))

@@ -341,7 +341,7 @@ def test_leadership_is_not_handed_to_a_learner() -> None:
 
 
 def test_writes_held_by_a_transfer_that_fails_go_on_with_the_old_leader() -> None:
-    made = cluster(stores=3, hold_ms=3_000)
+    made = cluster(stores=3, park_ms=3_000)
     heir = follower_of(made, 1)
     made.drop = lambda envelope: envelope.message.msg_type is MessageType.MsgTimeoutNow
     leader = made.order(1, TransferLeader((heir,)))

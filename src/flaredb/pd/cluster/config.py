@@ -30,10 +30,10 @@ class PdConfig:
     tso_save_interval_ms: int = 500
     """How far ahead of the clock the upper bound of timestamps is saved."""
 
-    hold_ms: int = 1_000
+    park_ms: int = 1_000
     """How long a call waits while its answer is not known yet."""
 
-    held_calls_max: int = 1_024
+    parked_calls_max: int = 1_024
     """Maximum number of waiting calls; further ones get the best known answer at once."""
 
     store_disconnected_ms: int = 20_000
@@ -56,12 +56,12 @@ class PdConfig:
 
     def validate(self) -> None:
         """Raise ConfigError for the first invalid value; the message says what to change."""
-        for name in ("tso_save_interval_ms", "held_calls_max", "id_window"):
+        for name in ("tso_save_interval_ms", "parked_calls_max", "id_window"):
             if getattr(self, name) < 1:
                 raise ConfigError(f"{name} = {getattr(self, name)} must be at least 1")
-        if not 0 <= self.hold_ms < CLIENT_DEADLINE_MS:
+        if not 0 <= self.park_ms < CLIENT_DEADLINE_MS:
             raise ConfigError(
-                f"hold_ms = {self.hold_ms} must be below {CLIENT_DEADLINE_MS}: clients give up on a call after that"
+                f"park_ms = {self.park_ms} must be below {CLIENT_DEADLINE_MS}: clients give up on a call after that"
             )
         self.replication.validate()
         self.schedule.validate()

@@ -52,15 +52,15 @@ class Job:
     """Group in which to scatter the new regions; None: do not scatter them."""
 
     token: Any = None
-    is_held: bool = False
+    is_parked: bool = False
     """True while a caller waits for the answer."""
 
     submitted: dict[RegionId, bool] = field(default_factory=dict)
     """New regions that were passed to the scatterer, and whether it accepted them."""
 
-    def hold(self, token: Any) -> None:
+    def park(self, token: Any) -> None:
         """Let the caller wait for the answer."""
-        self.token, self.is_held = token, True
+        self.token, self.is_parked = token, True
 
 
 class Splitter:
@@ -79,8 +79,8 @@ class Splitter:
         """When ``run`` must be called; None without jobs."""
         if not self._jobs:
             return None
-        held = [job.answer_at_ms for job in self._jobs if job.is_held]
-        return min([self._retry_at_ms, *held])
+        parked = [job.answer_at_ms for job in self._jobs if job.is_parked]
+        return min([self._retry_at_ms, *parked])
 
     def submit(
         self, keys: tuple[bytes, ...], wait_ms: int, group: str | None, may_merge: bool = False
@@ -151,9 +151,9 @@ class Splitter:
             if retry and job.open_keys:
                 self._settle(job)
                 self._order_all(job)
-            if job.is_held and (not job.open_keys or now_ms >= job.answer_at_ms):
+            if job.is_parked and (not job.open_keys or now_ms >= job.answer_at_ms):
                 self.answers.append(Answer(job.token, self._result(job)))
-                job.is_held, job.token = False, None
+                job.is_parked, job.token = False, None
             if not job.open_keys or now_ms >= job.end_at_ms:
                 self._submit_new(job)
                 self._jobs.remove(job)

@@ -1,4 +1,4 @@
-"""A backup's stream with this store: holds writes for a moment, opens a view of the rows, and reads it at leisure."""
+"""A backup's stream with this store: pauses writes for a moment, opens a view of the rows, and reads it at leisure."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from flaredb.store.messages import AdminReceived, Input, ReadFailed, RequestsRec
 from flaredb.store.replicas.byte_sample import HASH_SEED
 from flaredb.store.txn.copied_rows import open_rows
 from flaredb.store.txn.safe_point import load_safe_point
-from flaredb.store.writes.hold import CheckHold, HoldCommand, HoldState, HoldWrites, LedRegion, ReleaseWrites
+from flaredb.store.writes.pause import CheckPause, LedRegion, PauseCommand, PauseState, PauseWrites, ResumeWrites
 from flaredb.wire.backup_stream import (
     Answer,
     Done,
     Failed,
-    Held,
-    Hold,
     Led,
+    Pause,
+    Paused,
     Read,
     Release,
     Released,
@@ -65,8 +65,8 @@ class BackupSession:
         self._readers: dict[bytes, RangeReader] = {}
         """The views of the regions led here, by start key. Each is read once."""
         self._led: dict[RegionId, LedRegion] = {}
-        self._holds = False
-        self._held_since_s = 0.0
+        self._has_paused = False
+        self._paused_since_s = 0.0
 
     async def serve(self, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
         """Answer the requests in order."""
@@ -90,43 +90,43 @@ class BackupSession:
                 else:
                     yield answer_frame(await self._answer(request))
         finally:
-            if self._holds:
-                self._submit(AdminReceived((self, None), ReleaseWrites()))
+            if self._has_paused:
+                self._submit(AdminReceived((self, None), ResumeWrites()))
             self._thread.submit(self._close_readers)
             self._thread.shutdown(wait=False)
 
     async def _answer(self, request: Any) -> Answer:
-        if isinstance(request, Hold):
-            return await self._hold(request.duration_ms)
+        if isinstance(request, Pause):
+            return await self._pause(request.duration_ms)
         if isinstance(request, Release):
             return await self._release()
         return Failed("there is no view to read: open one first")
 
     # ------------------------------------------------------------ the moment
 
-    async def _hold(self, duration_ms: int) -> Answer:
-        """Hold the writes, and open the views as soon as everything in the logs is applied.
+    async def _pause(self, duration_ms: int) -> Answer:
+        """Pause the writes, and open the views as soon as everything in the logs is applied.
 
         Until they are released the rows do not change, so it does not matter at which moment a view is opened.
         """
-        self._held_since_s = asyncio.get_running_loop().time()
-        is_mine, first_state = self._ask(HoldWrites(duration_ms)), self._ask(CheckHold())  # in the same step
+        self._paused_since_s = asyncio.get_running_loop().time()
+        is_mine, first_state = self._ask(PauseWrites(duration_ms)), self._ask(CheckPause())  # in the same step
         if not await is_mine:
             return Failed("another backup holds the writes")
-        self._holds = True
-        state: HoldState = await first_state
+        self._has_paused = True
+        state: PauseState = await first_state
         while True:
-            if not state.is_held:
+            if not state.is_paused:
                 return Failed(f"region {state.busy[0]} did not apply its log in time" if state.busy else "too late")
             if not state.busy:
                 break
             await asyncio.sleep(QUIET_POLL_S)
-            state = await self._ask(CheckHold())
+            state = await self._ask(CheckPause())
         self._close_readers()
         for led in state.led:
             self._readers[led.region.start_key] = open_rows(self._engine, led.region)
         self._led = {led.region.id: led for led in state.led}
-        return Held(
+        return Paused(
             [Led(encode_region(led.region), led.term, led.index) for led in state.led],
             _process_number(os.getpid()),
             load_safe_point(self._engine),
@@ -138,10 +138,10 @@ class BackupSession:
         A store that leads in the same term as before has led in between. So no other leader has written anything before
         the tool had all views, and clients need not wait for the answers of the quorums.
         """
-        self._holds = False
-        was_held = await self._ask(ReleaseWrites())
-        held_ms = round((asyncio.get_running_loop().time() - self._held_since_s) * 1000)
-        if not was_held:
+        self._has_paused = False
+        was_paused = await self._ask(ResumeWrites())
+        held_ms = round((asyncio.get_running_loop().time() - self._paused_since_s) * 1000)
+        if not was_paused:
             return Failed("writes were not held long enough")
         answers: list[asyncio.Future[Any]] = []
         requests = []
@@ -154,7 +154,7 @@ class BackupSession:
         for result in await asyncio.gather(*answers):
             if isinstance(result, RegionError):
                 return Failed(str(result))
-        state: HoldState = await self._ask(CheckHold())
+        state: PauseState = await self._ask(CheckPause())
         now = {led.region.id: led for led in state.led}
         for region_id, led in self._led.items():
             if region_id not in now or now[region_id].term != led.term:
@@ -162,7 +162,7 @@ class BackupSession:
         return Released(held_ms)
 
     def _confirming_read(self, led: LedRegion, answer: asyncio.Future[Any]) -> Request:
-        """A read of the region; its answer proves that this store led it after writes were held."""
+        """A read of the region; its answer proves that this store led it after writes were paused."""
         region = led.region
         peer = region.peer_on(self._store_id)
         assert peer is not None, "a leader is a member"
@@ -194,7 +194,7 @@ class BackupSession:
 
     # ------------------------------------------------------------ requests to the core (loop.Sink)
 
-    def _ask(self, command: HoldCommand) -> asyncio.Future[Any]:
+    def _ask(self, command: PauseCommand) -> asyncio.Future[Any]:
         answer = asyncio.get_running_loop().create_future()
         self._submit(AdminReceived((self, answer), command))
         return answer

@@ -20,9 +20,9 @@ from flaredb.server.grpc.coroutines import CallFailed, UnaryHandler
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.loop import PdLoop
 from flaredb.wire.records import StateCorrupted, dump_record, load_record
-from flaredb.wire.rule_sets import EXCHANGE_RULE_SETS, HOLD_SECONDS, NO_RULE_SET, Exchange
+from flaredb.wire.rule_sets import EXCHANGE_RULE_SETS, LONG_POLL_SECONDS, NO_RULE_SET, Exchange
 
-HEARD_SECONDS = 2 * HOLD_SECONDS
+HEARD_SECONDS = 2 * LONG_POLL_SECONDS
 """A store that can reach PD asks within this time."""
 
 POLL_SECONDS = 0.02
@@ -116,9 +116,9 @@ class RuleSetService:
         self._heard[report.store_id] = time.monotonic(), report
         if report.newer:
             self._wake()
-        elif answer.versions == report.versions and (stream.remaining_s or 0) > HOLD_SECONDS:
+        elif answer.versions == report.versions and (stream.remaining_s or 0) > LONG_POLL_SECONDS:
             with suppress(TimeoutError):
-                async with asyncio.timeout(HOLD_SECONDS):
+                async with asyncio.timeout(LONG_POLL_SECONDS):
                     await changed.wait()
             answer = await self._loop.call(ExchangeRuleSets(report))
         if (

@@ -14,12 +14,12 @@ from flaredb.rpc.log_event import log_event
 from flaredb.rpc.pd import PdClient, PdError
 from flaredb.wire.http2 import Status
 from flaredb.wire.records import dump_record, load_record
-from flaredb.wire.rule_sets import EXCHANGE_RULE_SETS, HOLD_SECONDS, Exchange, RuleSets, newer_than, versions_of
+from flaredb.wire.rule_sets import EXCHANGE_RULE_SETS, LONG_POLL_SECONDS, Exchange, RuleSets, newer_than, versions_of
 
-PROMPT_SECONDS = HOLD_SECONDS - 1
+PROMPT_SECONDS = LONG_POLL_SECONDS - 1
 """PD does not delay its answer to a call with so little time."""
 
-PATIENT_SECONDS = HOLD_SECONDS + 2
+PATIENT_SECONDS = LONG_POLL_SECONDS + 2
 RETRY_SECONDS = 0.5
 
 log = logging.getLogger(__name__)

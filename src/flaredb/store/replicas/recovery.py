@@ -27,7 +27,7 @@ from flaredb.store.replication.raft_storage import write_initial_state
 from flaredb.store.rows import wipe_range
 from flaredb.store.state import StoreState
 from flaredb.store.watches.gaps import stage_gap
-from flaredb.store.writes.hold import HoldCommand, carry_out_hold
+from flaredb.store.writes.pause import PauseCommand, carry_out_pause
 from flaredb.wire.admin import (
     REPLICAS_MAX,
     Command,
@@ -45,8 +45,8 @@ def on_admin(store: StoreState, received: AdminReceived) -> None:
     """Carry out an administrator's command and answer it."""
     command = received.command
     try:
-        if isinstance(command, HoldCommand):
-            result: object = carry_out_hold(store, command)
+        if isinstance(command, PauseCommand):
+            result: object = carry_out_pause(store, command)
         elif isinstance(command, StartComparison):
             result = start_comparison(store, command.region_id)
         elif isinstance(command, RebuildReplica):

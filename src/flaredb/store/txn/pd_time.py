@@ -92,12 +92,12 @@ class TimestampRequests:
         self._slow = 0 if number == self._sent and now_ms - self._sent_ms <= NEAR_MS else self._slow + 1
         self._answered = max(self._answered, number)
 
-    def hold_region(self, region_id: RegionId) -> None:
+    def park_region(self, region_id: RegionId) -> None:
         """Note that the region has commands to resume at the next response."""
         self._regions[region_id] = None
 
     def take_regions(self) -> list[RegionId]:
-        """Remove and return the held regions."""
+        """Remove and return the parked regions."""
         regions, self._regions = self._regions, {}
         return list(regions)
 

@@ -30,9 +30,9 @@ COMMAND_KEYS_MAX = 16
 
 
 def must_wait(store: StoreState, peer: Peer) -> bool:
-    """True if the region's writes are held, or wait for more. Then the store looks at it again when the time is up."""
+    """True if the region's writes are paused, or wait for more. The store looks at it again when the time is up."""
     delays, region_id, now_ms = store.delays, peer.region.id, store.now_ms
-    if now_ms < (until_ms := delays.held_until(region_id)):
+    if now_ms < (until_ms := delays.paused_until(region_id)):
         delays.postpone(region_id, until_ms)
         return True
     if not peer.is_leader or (peer.txns is not None and (peer.txns.walks or peer.txns.deletions)):
@@ -60,7 +60,7 @@ def _are_few_behind_entry(store: StoreState, peer: Peer) -> bool:
 
 def _only_clean_up(store: StoreState, peer: Peer) -> bool:
     txns = peer.txns
-    if txns is None or peer.writes.requests or txns.is_hurried or store.delays.pause_ms > CLEAN_UP_MS:
+    if txns is None or peer.writes.requests or txns.is_hurried or store.delays.commit_gap_ms > CLEAN_UP_MS:
         return False
     if not 0 < len(txns.ready) == len(txns.waiting) <= CLEAN_UPS_MAX or type(txns.ready[-1].command) is not Commit:
         return False

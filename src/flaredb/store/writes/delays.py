@@ -1,4 +1,4 @@
-"""Writes that wait in front of the log: for more of them (batching.py), for a backup (hold.py) or a merge."""
+"""Writes that wait in front of the log: for more of them (batching.py), for a backup (pause.py) or a merge."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from flaredb.txn.commands import Commit, Prewrite
 class WriteDelays:
     """Which regions wait, and until when. Their requests stay with the replicas."""
 
-    __slots__ = ("_commit_ms", "closing", "delayed", "held_until_ms", "pause_ms")
+    __slots__ = ("_commit_ms", "closing", "commit_gap_ms", "delayed", "paused_until_ms")
 
     def __init__(self) -> None:
         self.delayed: dict[RegionId, int] = {}
         """Regions whose writes wait, and until when."""
-        self.held_until_ms = 0
+        self.paused_until_ms = 0
         """All writes of the store wait until then."""
         self.closing: dict[RegionId, int] = {}
         """Regions whose writes wait so that a merge can close them (store/ranges/merging.py), and until when."""
-        self.pause_ms = math.inf
+        self.commit_gap_ms = math.inf
         """How long it last took until a prewrite followed a commit in this store."""
         self._commit_ms: int | None = None
 
@@ -30,23 +30,23 @@ class WriteDelays:
         if type(command) is Commit:
             self._commit_ms = now_ms
         elif self._commit_ms is not None and isinstance(command, Prewrite):
-            self.pause_ms, self._commit_ms = now_ms - self._commit_ms, None
+            self.commit_gap_ms, self._commit_ms = now_ms - self._commit_ms, None
 
-    def hold(self, until_ms: int) -> None:
+    def pause(self, until_ms: int) -> None:
         """Let all writes wait."""
-        self.held_until_ms = until_ms
+        self.paused_until_ms = until_ms
 
-    def hold_region(self, region_id: RegionId, until_ms: int) -> None:
+    def pause_region(self, region_id: RegionId, until_ms: int) -> None:
         """Let a region's writes wait."""
         self.closing[region_id] = until_ms
 
-    def held_until(self, region_id: RegionId) -> int:
+    def paused_until(self, region_id: RegionId) -> int:
         """Until when a region's writes wait; a past time if they do not."""
-        return max(self.held_until_ms, self.closing.get(region_id, 0))
+        return max(self.paused_until_ms, self.closing.get(region_id, 0))
 
-    def release(self) -> Iterable[RegionId]:
-        """End the hold early. Returns the regions whose writes waited."""
-        self.held_until_ms = 0
+    def resume(self) -> Iterable[RegionId]:
+        """End the pause early. Returns the regions whose writes waited."""
+        self.paused_until_ms = 0
         return self.delayed
 
     def delay(self, region_id: RegionId, until_ms: int) -> int:
@@ -55,7 +55,7 @@ class WriteDelays:
         return until_ms
 
     def postpone(self, region_id: RegionId, until_ms: int) -> None:
-        """Let a region's writes wait until the end of a hold."""
+        """Let a region's writes wait until the end of a pause."""
         self.delayed[region_id] = until_ms
 
     def due(self, now_ms: int) -> list[RegionId]:

@@ -65,14 +65,14 @@ def _propose_writes(store: StoreState, peer: Peer) -> None:
         for request in peer.writes.take():
             admit(store, request)
     if not store.time.is_known:
-        _hold_timed(store, peer)
+        _park_timed(store, peer)
     queue, doubt_ms = take_proposable(store, peer), store.time.clock.doubt_ms
     for request in propose_writes(store.config, peer, queue, store.outbox, store.now_ms, store.wall_ms, doubt_ms):
         store.value_budget.release(request)
         await_region(store, request, StaleCommand())
 
 
-def _hold_timed(store: StoreState, peer: Peer) -> None:
+def _park_timed(store: StoreState, peer: Peer) -> None:
     """Take out the writes that have to wait until the time is known."""
     may_expire = peer.stats.has_expiring or may_have_expiring(peer)
     for request in peer.writes.take():

@@ -24,7 +24,7 @@ CONGESTED_BYTES_MIN = 64 * KIB
 OVERDUE = 1.5
 """A window is closed while one of its writes is so many horizons old: the link may have become much slower."""
 
-HELD_MAX = 4
+PARKED_MAX = 4
 LATENCY_MAX = 5.5
 """Horizons that a write may wait for room, and may be expected to take in all: a bit less than clients wait."""
 
@@ -78,7 +78,7 @@ class LinkWindows:
         self._windows: dict[StoreId, _Window] = {}
         self.admitted: dict[int, list[_Window]] = {}
         """By the ``id`` of the request."""
-        self.held_bytes: dict[RegionId, int] = {}
+        self.parked_bytes: dict[RegionId, int] = {}
         """Size of the writes that wait for room. They are parked (store/parked.py)."""
         self.may_have_room = False
         """Those writes should be looked at again."""
@@ -110,7 +110,7 @@ class LinkWindows:
         """Forget a request that is answered."""
         for window in self.admitted.pop(id(request), ()):
             window.remove(id(request), is_done)
-            self.may_have_room = bool(self.held_bytes)
+            self.may_have_room = bool(self.parked_bytes)
 
     def withdraw(self, request: Request) -> None:
         """Undo ``admit`` for a write that waits for an earlier one, whose room it must not take."""
@@ -123,30 +123,30 @@ class LinkWindows:
         for store_id in _followers(peer):
             if now_ms - links.congested.get(store_id, now_ms) >= self.horizon_ms:
                 window, region_id = self._windows[store_id], peer.region.id
-                held = {
+                parked = {
                     key: size
-                    for key, size in self.held_bytes.items()
+                    for key, size in self.parked_bytes.items()
                     if key in awake and awake[key].region.peer_on(store_id)
                 }
-                own_bytes = window.region_bytes.get(region_id, 0) + held.get(region_id, 0) + size_bytes
-                round_robin_bytes = own_bytes * len({region_id, *held, *window.region_bytes})
-                all_bytes = min(window.used_bytes + sum(held.values()) + size_bytes, round_robin_bytes)
-                if held and all_bytes > links.bytes_per_ms.get(store_id, 0) * LATENCY_MAX * self.horizon_ms:
+                own_bytes = window.region_bytes.get(region_id, 0) + parked.get(region_id, 0) + size_bytes
+                round_robin_bytes = own_bytes * len({region_id, *parked, *window.region_bytes})
+                all_bytes = min(window.used_bytes + sum(parked.values()) + size_bytes, round_robin_bytes)
+                if parked and all_bytes > links.bytes_per_ms.get(store_id, 0) * LATENCY_MAX * self.horizon_ms:
                     continue
             free.append(store_id)
         return not has_majority(peer.region, (peer.meta.store_id, *free))
 
-    def hold(self, region_id: RegionId, size_bytes: int) -> None:
+    def note_parked(self, region_id: RegionId, size_bytes: int) -> None:
         """Count a write that waits."""
-        self.held_bytes[region_id] = self.held_bytes.get(region_id, 0) + size_bytes
+        self.parked_bytes[region_id] = self.parked_bytes.get(region_id, 0) + size_bytes
 
-    def forget_held(self) -> None:
+    def forget_parked(self) -> None:
         """All writes that wait are being admitted anew."""
-        self.held_bytes, self.may_have_room = {}, False
+        self.parked_bytes, self.may_have_room = {}, False
 
     def tick(self, now_ms: int, tick_ms: int) -> None:
         """Shrink the windows, and stop counting the writes that have left."""
-        self.may_have_room, horizon_ms = bool(self.held_bytes), self.horizon_ms
+        self.may_have_room, horizon_ms = bool(self.parked_bytes), self.horizon_ms
         for store_id, window in list(self._windows.items()):
             shrunk_bytes = window.size_bytes - window.size_bytes * tick_ms // horizon_ms
             if store_id in self._links.congested:

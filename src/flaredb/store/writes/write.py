@@ -39,10 +39,10 @@ def entry_size_bytes(command: Write | LongWrite) -> int:
     return command.size_bytes + count * OPERATION_OVERHEAD_BYTES + WRITE_OVERHEAD_BYTES_MAX
 
 
-def checked_size_bytes(config: StoreConfig, peer: Peer, command: Write | LongWrite, held_bytes: int = 0) -> int:
+def checked_size_bytes(config: StoreConfig, peer: Peer, command: Write | LongWrite, parked_bytes: int = 0) -> int:
     """The size of a write's entry. Errors: see ``check_room``."""
     size_bytes = entry_size_bytes(command)
-    check_room(config, peer, size_bytes, _expected_size_bytes(command) if size_bytes > MIB else 0, held_bytes)
+    check_room(config, peer, size_bytes, _expected_size_bytes(command) if size_bytes > MIB else 0, parked_bytes)
     return size_bytes
 
 
@@ -53,18 +53,20 @@ def _expected_size_bytes(command: Write | LongWrite) -> int:
     return len(command.operations[0][3] or b"")
 
 
-def check_room(config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes: int = 0, held_bytes: int = 0) -> None:
+def check_room(
+    config: StoreConfig, peer: Peer, size_bytes: int, expected_bytes: int = 0, parked_bytes: int = 0
+) -> None:
     """Raise RaftEntryTooLarge for a write that does not fit an entry, ServerIsBusy if too much waits to be applied.
 
     ``expected_bytes`` may come on top of the largest entry, up to the same size, so that every value can be replaced.
-    ``held_bytes``: the writes of the region that wait for room on its links, if this one would wait behind them.
+    ``parked_bytes``: the writes of the region that wait for room on its links, if this one would wait behind them.
     """
     limits = config.raftstore
     entry_bytes_max = limits.raft_entry_max_size_bytes
     excess_bytes = size_bytes - entry_bytes_max - ENTRY_ROOM_BYTES
     if excess_bytes > 0 and excess_bytes > min(expected_bytes, entry_bytes_max):
         raise RaftEntryTooLarge(peer.region.id, size_bytes, entry_bytes_max)
-    waiting_bytes = peer.writes.size_bytes + peer.proposals.size_bytes + held_bytes
+    waiting_bytes = peer.writes.size_bytes + peer.proposals.size_bytes + parked_bytes
     if waiting_bytes and waiting_bytes + size_bytes > limits.region_max_waiting_writes_size_bytes:
         raise ServerIsBusy(
             f"{waiting_bytes} bytes of writes of region {peer.region.id} wait to be applied; with {size_bytes} more "

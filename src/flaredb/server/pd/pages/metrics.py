@@ -107,7 +107,7 @@ def cluster_metrics(core: PdCore, now_ms: int, health: dict[str, int], orders: d
             "Unix time at which the last of these stores found its damage; 0 if there is none",
             max((each.found_ms for each in core.damage), default=0) / 1_000,
         ),
-        plain("flaredb_pd_held_calls", "gauge", "Calls that PD has not responded to yet", core.held_calls),
+        plain("flaredb_pd_held_calls", "gauge", "Calls that PD has not responded to yet", core.parked_calls),
     ]
 
 

@@ -125,7 +125,7 @@ def test_a_watch_holds_the_safe_point_at_its_position_while_it_is_used(monkeypat
     barrier = WatchBarrier(rig.txns)
     for _ in range(2):
         position = rig.timestamp()
-        rig.run(barrier.hold(position, is_old=False))
+        rig.run(barrier.keep_from(position, is_old=False))
         rig.idle(90)
         assert rig.collect() == position
     rig.idle(15)
@@ -207,7 +207,7 @@ def test_one_heartbeat_neither_ends_nor_delays_the_others(trouble, caplog):
 
 def test_a_call_that_is_dropped_before_it_starts_the_keeper_does_not_keep_the_next_from_it():
     rig = Rig()
-    dropped = WatchBarrier(rig.txns).hold(rig.timestamp(), is_old=False)
+    dropped = WatchBarrier(rig.txns).keep_from(rig.timestamp(), is_old=False)
     next(dropped)
     dropped.close()
     rig.lock(b"k")
@@ -253,7 +253,7 @@ def test_the_barrier_says_what_it_is_for(monkeypatch):
     rig, said = Rig(), []
     monkeypatch.setattr(rig, "claim", lambda step: said.append(step.purpose) or 0)
     watch = WatchBarrier(rig.txns)
-    rig.run(watch.hold(rig.timestamp(), is_old=True)).result(0)
+    rig.run(watch.keep_from(rig.timestamp(), is_old=True)).result(0)
     snapshot, txn = rig.open(), rig.open()
     snapshot.txn.is_snapshot, txn.txn.is_snapshot = True, False
     for end in (watch.release, snapshot.txn.abandon, txn.txn.abandon):

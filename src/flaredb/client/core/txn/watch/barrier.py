@@ -20,7 +20,7 @@ class WatchBarrier:
         self._core = core
         self._reader: TxnState | None = None
 
-    def hold(self, ts: int, is_old: bool) -> Plan[None]:
+    def keep_from(self, ts: int, is_old: bool) -> Plan[None]:
         """Have the versions kept that reads from ``ts`` on need. ``is_old``: they may be about to be removed."""
         core, reader = self._core, self._reader
         if reader is None:
