@@ -14,7 +14,7 @@ from flaredb.wire.http2 import ConnectionFault, ErrorCode, Status, literal
 Metadata = tuple[tuple[str, str], ...]
 
 USER_AGENT = b"grpc-python-flaredb"
-"""Stores send region errors of scans only to clients that they know by this beginning (server/kv/client_kind.py)."""
+"""Stores send region errors of scans only to clients that they know by this beginning (server/kv/user_agents.py)."""
 
 _agent = [USER_AGENT]
 

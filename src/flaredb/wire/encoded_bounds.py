@@ -23,7 +23,7 @@ ENCODED = "encoded"
 ROUNDED_IDS = 10**18
 """PD adds this to the id of a region whose bounds it has rounded. Clients repeat the id in each request to a store."""
 
-USE_KIND_URLS = (
+USE_KEYSPACE_URLS = (
     "connect raw clients to PD's raw-client-urls and transactional ones to its txn-client-urls (docs/compatibility.md)"
 )
 

@@ -13,8 +13,8 @@ from flaredb.model.errors import EpochNotMatch
 from flaredb.model.keys import encode_memcomparable
 from flaredb.server.kv.limits import KvServiceSettings
 from flaredb.server.kv.rounded_routes import RoundedRoutes
-from flaredb.wire.data_kinds import DataKinds
 from flaredb.wire.encoded_bounds import ROUNDED_IDS
+from flaredb.wire.keyspaces import KeyspacesInUse
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.pb import tikvpb_pb2
 from flaredb.wire.records import load_record
@@ -35,7 +35,7 @@ def routes_of(regions):
 def report(routes, engine):
     said = []
     routes.report(engine, b"", SimpleNamespace(answer=said.append))
-    return load_record(said[0], DataKinds)
+    return load_record(said[0], KeyspacesInUse)
 
 
 @pytest.mark.parametrize("name", DATA_CALLS)
@@ -65,7 +65,7 @@ def test_pd_hears_of_the_first_row(cf):
     batch = engine.batch()
     batch.put(cf, b"k", b"v")
     engine.write(batch)
-    assert report(routes_of([]), engine) == DataKinds("txn" not in cf, "txn" in cf, {})
+    assert report(routes_of([]), engine) == KeyspacesInUse("txn" not in cf, "txn" in cf, {})
 
 
 def test_a_scan_up_to_the_rounded_end_needs_all_regions():

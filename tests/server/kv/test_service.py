@@ -14,8 +14,8 @@ from flaredb.model.commands import LongWrite, Scan
 from flaredb.model.errors import ConfigError, EpochNotMatch, NotLeader
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, Region, RegionEpoch
-from flaredb.server.kv.client_kind import scan_loses_rows
 from flaredb.server.kv.limits import KvServiceSettings
+from flaredb.server.kv.user_agents import scan_loses_rows
 from flaredb.wire.pb import kvrpcpb_pb2 as pb
 from flaredb.wire.requests import ROWS_AT_ONCE
 from flaredb.wire.services import TIKV_METHODS

@@ -13,7 +13,7 @@ from flaredb.model.commands import Request, Scan
 from flaredb.model.ids import PeerId, RegionId
 from flaredb.model.region import Peer, Region, RegionEpoch
 from flaredb.server.kv import split_scan
-from flaredb.server.kv.client_kind import scan_loses_rows
+from flaredb.server.kv.user_agents import scan_loses_rows
 from flaredb.store.checks import epoch_not_match
 from flaredb.store.replicas.region_map import RegionMap
 from tests.server.kv_rig import STORE_ID, Rig, open_channel, serve

@@ -10,8 +10,8 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.server.grpc.coroutines import CallFailed
 from flaredb.server.pd import bounds as module
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds, Form
-from flaredb.server.pd.data_kinds_query import Findings
-from flaredb.server.pd.kind_urls import KIND
+from flaredb.server.pd.keyspace_urls import KEYSPACE
+from flaredb.server.pd.keyspaces_query import Findings
 from flaredb.wire.encoded_bounds import BOUNDS_KEY, ENCODED, PLAIN, ROUNDED_IDS
 from tests.pd.helpers import region
 
@@ -99,12 +99,12 @@ async def test_a_go_client_that_keeps_asking_without_a_timestamp_is_raw(clock, u
 @pytest.mark.parametrize("data", ["", "raw", "txn", "raw txn"])
 async def test_a_url_of_one_kind_and_a_rounded_id_leave_no_doubt(data):
     bounds = ClientBounds(Stores(data))
-    raw, txn = await Client(bounds, (KIND, "raw")).after("timestamp"), Client(bounds, (KIND, "txn"))
+    raw, txn = await Client(bounds, (KEYSPACE, "raw")).after("timestamp"), Client(bounds, (KEYSPACE, "txn"))
     assert await raw.look_up() is Form.PLAIN
     with pytest.raises(CallFailed, match="raw-client-urls"):
         await txn.look_up(b"key")
     assert await txn.look_up() is await txn.look_up(b"") is Form.ROUNDED
-    assert await Client(bounds, (KIND, "txn"), (BOUNDS_KEY, PLAIN)).look_up(b"key") is Form.PLAIN
+    assert await Client(bounds, (KEYSPACE, "txn"), (BOUNDS_KEY, PLAIN)).look_up(b"key") is Form.PLAIN
     assert await bounds.form(Client(bounds).call, [REGION], ids=[ROUNDED_IDS + 2]) is Form.ROUNDED
 
 

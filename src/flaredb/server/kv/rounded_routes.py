@@ -16,10 +16,10 @@ from flaredb.engine.base import Engine, TooManyDeleted
 from flaredb.model.commands import CLIENT_CFS, DATA_CFS, TXN_LATEST, TXN_LOCK, Scan
 from flaredb.model.region import Region
 from flaredb.server.grpc.call import Reply
-from flaredb.server.kv.client_kind import learns_bounds_from_errors
 from flaredb.server.kv.split_scan import ANY_OTHER_VERSION
-from flaredb.wire.data_kinds import DataKinds
+from flaredb.server.kv.user_agents import learns_bounds_from_errors
 from flaredb.wire.encoded_bounds import encoded_region, real_id
+from flaredb.wire.keyspaces import KeyspacesInUse
 from flaredb.wire.raw_calls import RawCall
 from flaredb.wire.records import dump_record
 from flaredb.wire.requests import Route
@@ -89,14 +89,14 @@ class RoundedRoutes:
         return replace(scan, end=end), regions
 
     def report(self, engine: Engine, _data: bytes, reply: Reply) -> None:
-        """Serve DATA_KINDS."""
+        """Serve KEYSPACES_IN_USE."""
         now_s = time.monotonic()
-        kinds = DataKinds(
+        used = KeyspacesInUse(
             has_rows(engine, CLIENT_CFS),
             has_rows(engine, (DATA_CFS[TXN_LATEST], DATA_CFS[TXN_LOCK])),
             {region_id: int((now_s - at_s) * 1000) for region_id, at_s in self._refused_s.items()},
         )
-        reply.answer(dump_record(kinds))
+        reply.answer(dump_record(used))
 
 
 def has_rows(engine: Engine, families: Iterable[str]) -> bool:

@@ -26,7 +26,7 @@ def _get(_request: bytes, reply: Reply) -> None:
 
 
 def keyspace_routes() -> dict[str, Route]:
-    """The routes of all methods by path. FlareDB has no keyspaces, so every call is refused."""
+    """The routes of all methods by path. FlareDB has no named keyspaces, so every call is refused."""
     advice = "FlareDB has one key space; create the client without a keyspace and without API V2"
     return {
         method.path: Route("unary", None, f"{method.name} is not built: {advice}")

@@ -14,7 +14,7 @@ from flaredb.server.grpc.call import Route, Status
 from flaredb.server.grpc.coroutines import CallFailed, Coroutines
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.pd.gc_service import holder_of
-from flaredb.server.pd.kind_urls import as_seen_by
+from flaredb.server.pd.keyspace_urls import as_seen_by
 from flaredb.server.pd.loop import PdLoop
 from flaredb.server.pd.service import HURRIED_WAIT_SECONDS
 from flaredb.server.rights.at_pd import PdRights

@@ -15,7 +15,7 @@ from flaredb.wire.process_metadata import holder_in
 
 
 class GcCalls:
-    """Handlers of the calls. The cluster is one keyspace, so scopes are ignored, and repeated in answers."""
+    """Handlers of the calls. There are no named keyspaces, so scopes are ignored, and repeated in answers."""
 
     def __init__(self, loop: PdLoop, wake_worker: Callable[[], Awaitable[None]]) -> None:
         self._loop = loop

@@ -28,9 +28,9 @@ from flaredb.server.grpc.coroutines import CallFailed, Coroutines, UnaryCoroutin
 from flaredb.server.grpc.stream import Stream
 from flaredb.server.observe.logs import log_event
 from flaredb.server.pd.bounds import FORWARDED, ClientBounds
-from flaredb.server.pd.data_kinds_query import DataKindsQuery
 from flaredb.server.pd.gc_service import GcCalls
-from flaredb.server.pd.kind_urls import as_seen_by, kind_of
+from flaredb.server.pd.keyspace_urls import as_seen_by, keyspace_of
+from flaredb.server.pd.keyspaces_query import KeyspacesQuery
 from flaredb.server.pd.lookup_service import LookupCalls
 from flaredb.server.pd.loop import POLL_SECONDS, PdLoop
 from flaredb.server.pd.method_rights import with_right
@@ -81,9 +81,9 @@ class PdService:
         self._tls = tls
         self._signing_key = os.urandom(KEY_BYTES)
         self.own_timestamps = OwnTimestamps(loop, self._signing_key)
-        self.data_kinds = DataKindsQuery(lambda: (record.meta.named for record in loop.core.stores), tls)
+        self.keyspaces = KeyspacesQuery(lambda: (record.meta.named for record in loop.core.stores), tls)
         self.proxies = TimestampProxies(self._connected_stores, monotonic_ms)
-        self.bounds = ClientBounds(self.data_kinds)
+        self.bounds = ClientBounds(self.keyspaces)
         self._lookups = LookupCalls(loop, self.bounds)
         self._unary: dict[str, UnaryCoroutine] = {
             "GetClusterInfo": self._get_cluster_info,
@@ -187,8 +187,8 @@ class PdService:
         records = [as_seen_by(stream, record) for record in known]
         members = [member_to_pb(record) for record in records if record.client_urls]
         named = member_to_pb(as_seen_by(stream, leader))
-        if kind_of(stream) and not named.client_urls:
-            text = f'PD\'s leader "{leader.name}" has no {kind_of(stream)}-client-urls; set them on every member'
+        if keyspace_of(stream) and not named.client_urls:
+            text = f'PD\'s leader "{leader.name}" has no {keyspace_of(stream)}-client-urls; set them on every member'
             raise CallFailed(Status.UNAVAILABLE, text)
         return pdpb_pb2.GetMembersResponse(members=members, leader=named, etcd_leader=named, release=__version__)
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-DATA_KINDS = "/flaredb.Bounds/DataKinds"
-"""The request is empty. The response is a DataKinds record (wire/records.py)."""
+KEYSPACES_IN_USE = "/flaredb.Bounds/DataKinds"
+"""The request is empty. The response is a KeyspacesInUse record (wire/records.py)."""
 
 
-class DataKinds(msgspec.Struct, array_like=True, frozen=True):
+class KeyspacesInUse(msgspec.Struct, array_like=True, frozen=True):
     """What one store has."""
 
     has_raw: bool

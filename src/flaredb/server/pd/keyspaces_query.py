@@ -1,4 +1,4 @@
-"""Asks the stores which kinds of data they have. Nothing is stored, so no failover or restore makes it wrong."""
+"""Asks the stores in which keyspaces they have data. Nothing is stored, so no failover or restore makes it wrong."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from flaredb.rpc.background import Background
 from flaredb.rpc.channels import Channel, open_channel
 from flaredb.rpc.errors import RpcError
 from flaredb.security.tls import Tls
-from flaredb.wire.data_kinds import DATA_KINDS, DataKinds
+from flaredb.wire.keyspaces import KEYSPACES_IN_USE, KeyspacesInUse
 from flaredb.wire.records import load_record
 
 WAIT_SECONDS = 0.5
@@ -35,8 +35,8 @@ class Findings(NamedTuple):
     """By region: when a raw client was last refused for its rounded bounds, by this process's monotonic clock."""
 
 
-class DataKindsQuery:
-    """Asks all stores in rounds which kinds of data they have, and keeps their latest responses.
+class KeyspacesQuery:
+    """Asks all stores in rounds in which keyspaces they have data, and keeps their latest responses.
 
     Use it on the event loop's thread only, while this member leads.
     """
@@ -50,7 +50,7 @@ class DataKindsQuery:
         """Start of the last complete round."""
         self._channels: dict[str, Channel] = {}
         self._calling: set[str] = set()
-        self._heard: dict[str, tuple[float, DataKinds]] = {}
+        self._heard: dict[str, tuple[float, KeyspacesInUse]] = {}
 
     async def ask(self) -> Findings:
         """What the stores have now. Callers that wait together share one round of calls."""
@@ -59,9 +59,9 @@ class DataKindsQuery:
             if self._began_s <= asked_s:
                 await self._ask_all()
         heard = self._heard.values()
-        refusals = ((region, at_s - ms / 1000) for at_s, kinds in heard for region, ms in kinds.refused_ms.items())
+        refusals = ((region, at_s - ms / 1000) for at_s, used in heard for region, ms in used.refused_ms.items())
         return Findings(
-            any(kinds.has_raw for _, kinds in heard), any(kinds.has_txn for _, kinds in heard), dict(sorted(refusals))
+            any(used.has_raw for _, used in heard), any(used.has_txn for _, used in heard), dict(sorted(refusals))
         )
 
     async def stop(self) -> None:
@@ -90,7 +90,7 @@ class DataKindsQuery:
         self._calling.add(address)
         try:
             with suppress(RpcError):  # its last response counts, and other stores have its regions too
-                data = await self._channels[address].unary_unary(DATA_KINDS)(b"", timeout=CALL_SECONDS)
-                self._heard[address] = (time.monotonic(), load_record(data, DataKinds))
+                data = await self._channels[address].unary_unary(KEYSPACES_IN_USE)(b"", timeout=CALL_SECONDS)
+                self._heard[address] = (time.monotonic(), load_record(data, KeyspacesInUse))
         finally:
             self._calling.discard(address)

@@ -1,7 +1,7 @@
-"""PD's URLs for one kind of client, raw or transactional (docs/design/clients.md#region-bounds).
+"""PD's URLs for the clients of one keyspace, raw or transactional (docs/design/clients.md#region-bounds).
 
 Clients use the URL that they are given only to ask for PD's members, so there the members are named by their URLs of
-the same kind.
+the same keyspace.
 """
 
 from __future__ import annotations
@@ -19,30 +19,30 @@ from flaredb.wire.pd_members import MemberRecord
 
 RAW, TXN = "raw", "txn"
 
-KIND = "flaredb-client-kind"
+KEYSPACE = "flaredb-client-kind"
 """Metadata that a call gets at such a URL, and keeps when it is passed on to the leader."""
 
 
-def routes_for_kind(routes: Mapping[str, Route], kind: str) -> dict[str, Route]:
-    """The routes of the port for this kind of client."""
+def routes_for_keyspace(routes: Mapping[str, Route], keyspace: str) -> dict[str, Route]:
+    """The routes of the port for the clients of this keyspace."""
     return {
-        path: route if route.serve is None else replace(route, serve=partial(_serve, kind, route.serve))
+        path: route if route.serve is None else replace(route, serve=partial(_serve, keyspace, route.serve))
         for path, route in routes.items()
     }
 
 
-def _serve(kind: str, serve: Callable[..., Any], *arguments: Any) -> Any:
+def _serve(keyspace: str, serve: Callable[..., Any], *arguments: Any) -> Any:
     stream: Stream = arguments[-1]
-    stream.head = replace(stream.head, metadata=(*stream.head.metadata, (KIND, kind)))
+    stream.head = replace(stream.head, metadata=(*stream.head.metadata, (KEYSPACE, keyspace)))
     return serve(*arguments)
 
 
-def kind_of(stream: Stream) -> str:
+def keyspace_of(stream: Stream) -> str:
     """RAW or TXN; "" for a call to client-urls."""
-    return dict(stream.head.metadata).get(KIND, "")
+    return dict(stream.head.metadata).get(KEYSPACE, "")
 
 
 def as_seen_by(stream: Stream, member: MemberRecord) -> MemberRecord:
-    """The member with the client URLs for this caller: none, if it has no URL of the caller's kind."""
-    url = {RAW: member.raw_url, TXN: member.txn_url}.get(kind_of(stream))
+    """The member with the client URLs for this caller: none, if it has no URL of the caller's keyspace."""
+    url = {RAW: member.raw_url, TXN: member.txn_url}.get(keyspace_of(stream))
     return member if url is None else msgspec.structs.replace(member, client_urls=(url,) if url else ())
