@@ -16,7 +16,7 @@ import pytest
 
 from flaredb._sync.tables import reads as sync_reads
 from flaredb.client.core.steps import Wait
-from flaredb.client.core.txn.reads import single_lists
+from flaredb.client.core.txn.reads import single_lookups
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
 from flaredb.local.waiting import wait_until
 from flaredb.model.keys import encode_memcomparable
@@ -144,7 +144,7 @@ class TableCalls(RecordedCalls):
 @pytest.mark.parametrize("has_limit", [True, False], ids=["as they are", "without the limit"])
 def test_pages_whose_rows_lie_on_other_stores(check, has_limit, tmp_path, monkeypatch):
     """One reader at a time pauses before it asks a store for rows, until the others have made a dozen calls."""
-    get, pages, chance, pausing, workloads = single_lists._Read._get, set(), random.Random(1), Lock(), []
+    get, pages, chance, pausing, workloads = single_lookups._Read._get, set(), random.Random(1), Lock(), []
 
     def late_get(read, *arguments):
         calls = workloads[-1].calls
@@ -159,11 +159,11 @@ def test_pages_whose_rows_lie_on_other_stores(check, has_limit, tmp_path, monkey
         if not read._is_refused:
             pages.add(read)
 
-    monkeypatch.setattr(single_lists._Read, "_get", late_get)
+    monkeypatch.setattr(single_lookups._Read, "_get", late_get)
     monkeypatch.setattr(ReadCredit, "may_try", lambda *_: True)
     monkeypatch.setattr("flaredb.testing.cluster.START_DEADLINE_S", HANG_S)
     if not has_limit:
-        monkeypatch.setattr(single_lists, "KvBatchGet", lambda keys, _, **more: KvBatchGet(keys, MAX_TS, **more))
+        monkeypatch.setattr(single_lookups, "KvBatchGet", lambda keys, _, **more: KvBatchGet(keys, MAX_TS, **more))
 
     def run(number):
         bounds = [f"hex:{encode_memcomparable(key).hex()}" for key in TABLE_BOUNDS]

@@ -10,7 +10,7 @@ from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.txn.rows import encode_key
 from tests.integration.cluster import Cluster
 from tests.patience import HANG_S
-from tests.promises.test_lists import ENTRIES, WIDE, Post, expected, posts_of
+from tests.promises.test_lookups import ENTRIES, WIDE, Post, expected, posts_of
 from tests.releases.commits import LAST, environment_of
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]

@@ -6,7 +6,7 @@ from itertools import cycle
 from flaredb import aio
 from flaredb.client.core.steps import Wait
 from flaredb.client.core.txn.commit import protocol
-from flaredb.client.core.txn.reads import single_lists
+from flaredb.client.core.txn.reads import single_lookups
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
 from flaredb.client.tables import aio_loading, aio_updates
 from flaredb.pd.cluster.schedule_messages import AddOperator
@@ -40,10 +40,10 @@ def _forgotten(kind):
 
 
 def _rows_without_a_limit():
-    return [(single_lists, "KvBatchGet", lambda keys, _limit, **fields: KvBatchGet(keys, MAX_TS, **fields))]
+    return [(single_lookups, "KvBatchGet", lambda keys, _limit, **fields: KvBatchGet(keys, MAX_TS, **fields))]
 
 
-def _late_rows(read, keys, get_all=single_lists._Read._get_all):
+def _late_rows(read, keys, get_all=single_lookups._Read._get_all):
     yield Wait(100)
     yield from get_all(read, keys)
 
@@ -55,7 +55,7 @@ def _move_a_leader(admin):
 
 LATE_ROWS = (
     *only_calls(Accounts, "transfer", "read_all", "read_all", "read_all"),
-    (single_lists._Read, "_get_all", _late_rows),
+    (single_lookups._Read, "_get_all", _late_rows),
     (ReadCredit, "may_try", lambda *_: True),
     (Admin, "act", _move_a_leader),
 )

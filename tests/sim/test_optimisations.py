@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from flaredb.client.core.txn.commit import conditional
-from flaredb.client.core.txn.reads import lists, read_leases
+from flaredb.client.core.txn.reads import index_lookups, read_leases
 from flaredb.client.core.txn.reads.read_ahead import ReadAhead
 from flaredb.client.core.txn.shared.local_latches import LocalLatches
 from flaredb.client.core.txn.shared.outcomes import Outcomes
@@ -80,7 +80,7 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "leader_timestamps": (TxnDriver, "_ask_store", sent_with("takes_timestamp")),
     "read_cache": (ReadCache, "get", succeeded),
     "prefetched_keys": (TxnDriver, "_ask_store", sent_with("extra_key")),
-    "lists": (lists, "send", called),
+    "lists": (index_lookups, "send", called),
     "read_leases": (read_leases, "_take", called),
     "local_latches": (LocalLatches, "join", called),
     "outcome_cache": (Outcomes, "of", succeeded),

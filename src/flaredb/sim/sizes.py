@@ -18,7 +18,7 @@ from flaredb.store.txn import copied_rows, deciding
 from flaredb.store.txn import garbage as collection
 from flaredb.store.watches import feeds
 from flaredb.store.writes import rows
-from flaredb.txn import feed, garbage, lists, range_garbage, ranges, reads
+from flaredb.txn import feed, garbage, lookup_reads, range_garbage, ranges, reads
 
 SIZES: dict[str, tuple[object, str]] = {
     "backfill_rows": (change_index, "BACKFILL_ROWS"),
@@ -40,8 +40,8 @@ SIZES: dict[str, tuple[object, str]] = {
     "feed_narrow_rows": (feed, "NARROW_ROWS"),
     "feed_fill_entries": (feed, "FILL_ENTRIES"),
     "read_rows": (reads, "CHUNK_ROWS"),
-    "list_rows": (lists, "STEP_ROWS"),
-    "list_ranges": (lists, "STEP_RANGES"),
+    "list_rows": (lookup_reads, "STEP_ROWS"),
+    "list_ranges": (lookup_reads, "STEP_RANGES"),
     "read_keys": (reads, "CHUNK_KEYS"),
     "split_check_rows": (resampling, "SLICE_ROWS"),
     "sample_rows": (byte_sample, "ENOUGH_ROWS"),

@@ -82,9 +82,9 @@ def _of_scans(scans: list[raw.Scan]) -> Footprint:
     return Footprint(SCAN, starts, sum([scan.limit for scan in scans]))
 
 
-def _of_list(command: txn.ListEntries) -> Footprint:
-    listing, bounds = command.listing, (command.start_key, command.end_key)
-    return Footprint(SCAN, bounds[:1], listing.limit + len(listing.ranges) + listing.followed, True, range=bounds)
+def _of_lookup(command: txn.KvLookup) -> Footprint:
+    lookup, bounds = command.lookup, (command.start_key, command.end_key)
+    return Footprint(SCAN, bounds[:1], lookup.limit + len(lookup.ranges) + lookup.followed, True, range=bounds)
 
 
 def _of_txn_write(write: raw.TxnWrite) -> Footprint:
@@ -114,7 +114,7 @@ _TABLE: dict[type, Callable[[Any], Footprint]] = {
     raw.TxnWrite: _of_txn_write,
     txn.KvGet: lambda c: Footprint(GET, (c.key,), 1, True, _VALUE),
     txn.KvBatchGet: lambda c: Footprint(GET, c.keys, len(c.keys) + len(c.other_keys), True, _VALUE),
-    txn.ListEntries: _of_list,
+    txn.KvLookup: _of_lookup,
     txn.KvScan: lambda c: Footprint(SCAN, (c.end_key if c.reverse else c.start_key,), c.limit, True),
     txn.CountKeys: lambda c: Footprint(TALLY, (c.start_key,), 1, True),
     txn.EstimateSize: lambda c: Footprint(TALLY, (c.start_key,), ROUND_ROWS, True),

@@ -35,7 +35,7 @@ def _of_resolving(command: c.ResolveLock) -> int:
     return max(max(start_ts if command.keys else 0, commit_ts - 1) for start_ts, commit_ts in command.txns.items())
 
 
-_SCANS = (c.KvScan, c.CountKeys, c.EstimateSize, c.ListEntries)
+_SCANS = (c.KvScan, c.CountKeys, c.EstimateSize, c.KvLookup)
 
 REQUIRED_TS: dict[type, Callable[[Any], int]] = {
     **dict.fromkeys((c.KvGet, c.KvBatchGet, *_SCANS, c.ScanLock, ReadCommits, AwaitCommits), ts_read),

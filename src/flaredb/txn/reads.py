@@ -35,8 +35,8 @@ from flaredb.txn.commands import (
     Isolation,
     KvBatchGet,
     KvGet,
+    KvLookup,
     KvScan,
-    ListEntries,
     Op,
     RangeQuery,
     ReadCommand,
@@ -44,7 +44,7 @@ from flaredb.txn.commands import (
     VersionRead,
 )
 from flaredb.txn.estimates import Sample, estimate
-from flaredb.txn.lists import Rest, list_entries
+from flaredb.txn.lookup_reads import Rest, look_up
 from flaredb.txn.range_records import RangeRecord
 from flaredb.txn.range_view import range_records_in
 from flaredb.txn.read_leases import OFFER_MS, PRIMARY_SUFFIX, UNCHANGED_MS_MIN, is_lease, last_ts_of
@@ -175,9 +175,9 @@ def read_slices(
 def _query(
     command: RangeQuery, view: View, region: _Bounds, sample: Sample | None
 ) -> Generator[int, None, PairsAnswer]:
-    if isinstance(command, ListEntries):
+    if isinstance(command, KvLookup):
         batch_get = partial(read_slices, view=view)
-        answer = yield from list_entries(command, region, partial(_scan_each, view), batch_get)
+        answer = yield from look_up(command, region, partial(_scan_each, view), batch_get)
         answer.extra_value = _extra_value(command, view, region) if command.extra_key else None
         return answer
     if isinstance(command, CountKeys):
@@ -188,10 +188,10 @@ def _query(
     return PairsAnswer([], tally=tally)
 
 
-def _extra_value(scan: KvScan | ListEntries, view: View, region: _Bounds) -> bytes | None:
+def _extra_value(scan: KvScan | KvLookup, view: View, region: _Bounds) -> bytes | None:
     encoded = encode_key(scan.extra_key)
     if encoded < region[0] or b"" < region[1] <= encoded:
-        if not (type(scan) is ListEntries and scan.reach is not None and scan.reach([scan.extra_key])):
+        if not (type(scan) is KvLookup and scan.reach is not None and scan.reach([scan.extra_key])):
             return None
     value = get(KvGet(scan.extra_key, scan.version, scan.resolved_locks, scan.committed_locks), view)
     return value if type(value) is bytes and len(value) <= EXTRA_BYTES_MAX else None

@@ -22,7 +22,7 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Peer, Region
 from flaredb.testing import AsyncMemoryDatabase, Cluster, MemoryDatabase
 from flaredb.tuples import pack
-from flaredb.txn.commands import KvBatchGet, KvGet, KvScan, ListEntries
+from flaredb.txn.commands import KvBatchGet, KvGet, KvLookup, KvScan
 from tests.client.raw.test_journey import split
 from tests.client.tables.issues import MONDAY, declare, issue, numbers
 from tests.client.tables.test_page_requests import Recording
@@ -56,11 +56,11 @@ class Regions(Recording):
     cuts, is_tikv, followed = (), False, 0
 
     def _outcome(self, core, step):
-        if self.is_tikv and isinstance(getattr(step, "command", None), ListEntries):
+        if self.is_tikv and isinstance(getattr(step, "command", None), KvLookup):
             step = replace(step, command=KvBatchGet([], step.command.version))
         if not isinstance(step, AskTxnPd):
-            if getattr(answer := super()._outcome(core, step), "listed", None):
-                self.followed += len(answer.pairs) - sum(answer.listed)
+            if getattr(answer := super()._outcome(core, step), "lookup_parts", None):
+                self.followed += len(answer.pairs) - sum(answer.lookup_parts)
             return answer
         peer, bounds = Peer(1, 1), [b"", *map(encode_memcomparable, sorted(self.cuts)), b""]
         regions = [Region(at + 1, *ends, INITIAL_EPOCH, (peer,)) for at, ends in enumerate(pairwise(bounds))]
@@ -236,7 +236,7 @@ def test_prefixes_share_a_request_for_each_region_except_on_tikv(store, issues, 
         index.page()
         store.requests.clear()
         assert numbers(index.page(prefixes=OPEN, limit=5, reverse=True).records) == [98, 96, 94, 92, 90]
-    assert sum(isinstance(each, KvScan | ListEntries) for each in store.requests) == scans
+    assert sum(isinstance(each, KvScan | KvLookup) for each in store.requests) == scans
 
 
 def test_an_offset_in_the_order_of_the_key_skips_keys_only(store, issues):

@@ -135,7 +135,7 @@ def test_a_scan_of_an_index_begins_with_few_rows_if_the_last_one_was_left_early(
     def first_list(rows):
         store.requests.clear()
         assert numbers(islice(index.scan("web"), rows)) == list(range(min(rows, 60)))
-        return next(each.listing.limit for each in store.requests if hasattr(each, "listing"))
+        return next(each.lookup.limit for each in store.requests if hasattr(each, "lookup"))
 
     list(index.scan("web"))
     assert [first_list(rows) for rows in (20, 20, 32, 100, 100, 40, 1, 1)] == [256, 32, 32, 32, 256, 256, 256, 32]

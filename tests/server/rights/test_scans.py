@@ -13,8 +13,8 @@ from flaredb.model.keys import encode_memcomparable
 from flaredb.model.region import INITIAL_EPOCH, Region
 from flaredb.server.rights.commands import check
 from flaredb.server.rights.guard import clip
-from flaredb.txn.commands import KvBatchGet, KvScan, ListEntries
-from flaredb.txn.listing import Listing
+from flaredb.txn.commands import KvBatchGet, KvLookup, KvScan
+from flaredb.txn.index_lookup import IndexLookup
 
 KEYS = [bytes(key) for size in range(4) for key in itertools.product((0, 1, 2, 255), repeat=size)]
 SHORT = [key for key in KEYS if len(key) < 3]
@@ -63,9 +63,9 @@ def test_a_scan_must_begin_in_the_grant(scan):
 
 def test_a_list_that_has_followed_rows_needs_all_of_them_when_rights_have_changed():
     ranges, access = [(b"b", b"b", b"bz")], Access("a", Grant({b"b": False, b"r1": False}))
-    check(ListEntries(b"b", b"bz", 1, listing=Listing(ranges, 1, stem=b"r1", followed=1)), access)
+    check(KvLookup(b"b", b"bz", 1, lookup=IndexLookup(ranges, 1, row_prefix=b"r1", followed=1)), access)
     with pytest.raises(Denied):
-        check(ListEntries(b"b", b"bz", 1, listing=Listing(ranges, 1, stem=b"r", followed=1)), access)
+        check(KvLookup(b"b", b"bz", 1, lookup=IndexLookup(ranges, 1, row_prefix=b"r", followed=1)), access)
 
 
 def test_a_batch_needs_the_right_to_its_keys_in_other_regions():

@@ -12,8 +12,8 @@ from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.sparse_ranges import SparseRanges
 from flaredb.txn import rows
-from flaredb.txn.commands import CountKeys, KvBatchGet, KvGet, KvScan, ListEntries
-from flaredb.txn.listing import Listing
+from flaredb.txn.commands import CountKeys, KvBatchGet, KvGet, KvLookup, KvScan
+from flaredb.txn.index_lookup import IndexLookup
 from flaredb.txn.reads import read, read_slices
 from flaredb.txn.rows import decode_keys, encode_key, encode_keys, encode_version
 from tests.engine.test_rocks_damage import LENIENT, flip
@@ -136,11 +136,11 @@ def test_damage_fails_the_reads_that_need_its_rows_and_no_others(engine, tmp_pat
 )
 def test_a_list_takes_one_iterator_unless_many_rows_are_removed(engine, reverse, removed, is_together, monkeypatch):
     heads = (b"000", b"001", b"005", b"014")
-    listing = Listing([(head, head, head + b"\xff") for head in heads], 20, reverse)
+    lookup = IndexLookup([(head, head, head + b"\xff") for head in heads], 20, reverse)
     remove(engine, removed)
     scanned, scan = [], type(engine).scan
     monkeypatch.setattr(type(engine), "scan", lambda *given, **how: scanned.append(given[1]) or scan(*given, **how))
-    answer = in_steps(engine, ListEntries(*listing.bounds(), TS, listing=listing, page_bytes=1 << 17))
+    answer = in_steps(engine, KvLookup(*lookup.bounds(), TS, lookup=lookup, page_bytes=1 << 17))
     left = [pair for pair in PAIRS if pair[0].startswith(heads) and pair[0] not in removed]
     assert answer.pairs[:20] == sorted(left, key=lambda pair: (pair[0][3:], pair[0]), reverse=reverse)[:20]
     assert (LATEST not in scanned) == is_together

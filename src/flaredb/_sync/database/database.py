@@ -33,7 +33,7 @@ from flaredb.client.database.isolation import Isolation, is_serializable
 from flaredb.client.txn.cores import txn_core
 from flaredb.support.lazy_types import lazy_types
 from flaredb.txn.answers import PairsAnswer
-from flaredb.txn.listing import Listing
+from flaredb.txn.index_lookup import IndexLookup
 
 if TYPE_CHECKING:
     from flaredb._sync.tables.table import Table
@@ -126,7 +126,7 @@ class Database(DictCalls, DictReads, DictWrites, Paging, Viewing):
     def _begin[T](self, plan: Plan[T], timeout: Timeout = None) -> Pending[T]:
         return self._client._begin(plan, timeout)
 
-    def _first_rows(self, spec: ScanSpec | Listing, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
+    def _first_rows(self, spec: ScanSpec | IndexLookup, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
         """Read the rows of a page, if that needs no timestamp."""
         timeout = deadline.seconds_left() if deadline.is_fixed else None
         return self._run(self._operations.first_rows(spec, extra_key, deadline), timeout)

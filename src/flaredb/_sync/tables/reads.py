@@ -22,7 +22,7 @@ from flaredb.client.tables.entry_check import are_matches
 from flaredb.client.tables.stored import StoredIndex, span
 from flaredb.errors import CodecError, RequestRefusedError
 from flaredb.model.limits import MIB
-from flaredb.txn.listing import Listing
+from flaredb.txn.index_lookup import IndexLookup
 
 R = TypeVar("R")
 
@@ -222,7 +222,7 @@ class Query(Generic[R]):
         after: str | None,
         offset: int,
         keys_only: bool,
-    ) -> ScanSpec | Listing | None:
+    ) -> ScanSpec | IndexLookup | None:
         """The one read that gives all of a page if the definition is as it was last seen; None if there is none."""
         source, layout = self._source, self._declared.layout
         if isinstance(source, Reader) or self._declared.confirmed is None or wanted.incomparable or wanted.repeats:
@@ -239,10 +239,10 @@ class Query(Generic[R]):
         ranges = [each for each in wanted.ranges(layout.stem_of(index), last, reverse) if each[1] < each[2]]
         if not ranges or max(map(len, chain.from_iterable(ranges))) > client_of(source).options.key_size_bytes_max:
             return None
-        return Listing(ranges, offset + limit + 1, reverse, False, layout.rows, offset, 0 if keys_only else limit)
+        return IndexLookup(ranges, offset + limit + 1, reverse, False, layout.rows, offset, 0 if keys_only else limit)
 
     def _newest_page(
-        self, spec: ScanSpec | Listing, index: StoredIndex | None, query: PageQuery, deadline: Deadline
+        self, spec: ScanSpec | IndexLookup, index: StoredIndex | None, query: PageQuery, deadline: Deadline
     ) -> _Stored | None:
         """A page without a timestamp, if the stores can tell it and the definition so."""
         declared, layout = self._declared, self._declared.layout
@@ -253,10 +253,10 @@ class Query(Generic[R]):
             page, begin = query.page(pairs), len(layout.rows)
             return [name[begin:] for name, _ in page.records], list(map(_SECOND, page.records)), page.cursor
         assert index is not None
-        assert answer.listed is not None
+        assert answer.lookup_parts is not None
         if declared.ready_index(definition, index.name) != index:
             return None
-        entries = answer.listed.passed
+        entries = answer.lookup_parts.passed
         page, rows = query.page(pairs[spec.skipped : entries]), list(map(_SECOND, pairs[entries:]))
         if rows and not are_matches(layout, index, page.records, rows):
             return None
@@ -389,7 +389,7 @@ class Query(Generic[R]):
         return None if known is None or self._index is None or wanted.incomparable else known.index(self._index)
 
     def _assumed_index(self, reader: Reader, wanted: Selection) -> StoredIndex | None:
-        """The index that a query may list ahead of the definition."""
+        """The index that a query may look up ahead of the definition."""
         if isinstance(reader, Snapshot) and self._declared.layout.definition in reader._definitions:
             return None
         self._allow_lease(reader)

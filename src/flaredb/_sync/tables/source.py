@@ -10,7 +10,7 @@ from flaredb._sync.interface.transactions import Snapshot, Transaction
 from flaredb.client.interface import Deadline, Isolation, ScanSpec, Timeout
 from flaredb.client.interface.plans import Guess
 from flaredb.txn.answers import PairsAnswer
-from flaredb.txn.listing import Listing
+from flaredb.txn.index_lookup import IndexLookup
 
 
 class Source(Protocol):
@@ -22,7 +22,7 @@ class Source(Protocol):
     def get_many(self, keys: Iterable[bytes], *, timeout: Timeout = ...) -> list[bytes | None]:
         """As Database.get_many."""
 
-    def _first_rows(self, spec: ScanSpec | Listing, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
+    def _first_rows(self, spec: ScanSpec | IndexLookup, extra_key: bytes, deadline: Deadline) -> PairsAnswer | None:
         """As Database._first_rows."""
 
     def _write_if(self, guess: Guess, otherwise: Callable[[Transaction], None], timeout: Timeout) -> bool:

@@ -7,7 +7,7 @@ from flaredb.client.core.txn.events import CommitEvent, position_of
 from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.core.txn.merged_scans import Merge, first_reads, together
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.reads.lists import FirstEntries
+from flaredb.client.core.txn.reads.index_lookups import FirstEntries
 from flaredb.client.core.txn.state.read_view import Expiry
 from flaredb.client.core.txn.state.write_buffer import PAIR_OVERHEAD_BYTES, WriteBuffer
 

@@ -12,7 +12,7 @@ from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.entry_check import entries_of, have_entries
 from flaredb.client.tables.stored import StoredIndex
-from flaredb.txn.listing import Listing
+from flaredb.txn.index_lookup import IndexLookup
 
 Reader = Transaction | Snapshot | UncheckedReads
 Found = tuple[bytes, bytes, bytes]
@@ -20,7 +20,7 @@ Found = tuple[bytes, bytes, bytes]
 
 ENTRIES_AT_ONCE = 1_024
 FIRST_ENTRIES = 256
-"""A query that may need more than ENTRIES_AT_ONCE begins with a list of so many."""
+"""A query that may need more than ENTRIES_AT_ONCE begins with a lookup of so many."""
 
 LEFT_ROWS = 32
 """If a query without a limit was left within so many rows, the next one of that index begins with no more."""
@@ -56,7 +56,7 @@ class Matches:
         self._timeout, self._reverse, self._is_assumed = timeout, reverse, is_assumed
         self.stem = declared.layout.stem_of(index)
         self._first = FirstEntries([], is_all=False)
-        """What is left of the list that a snapshot's query has begun with."""
+        """What is left of the lookup that a snapshot's query has begun with."""
         self._after: bytes | None = None
         self._size: int | None = None
         """The limit of the current scan of entries."""
@@ -153,15 +153,15 @@ class Matches:
         limit = self._size if self._size and self._size <= ENTRIES_AT_ONCE else first
         skipped, can_follow = min(offset, limit), self._index is not None and not (offset and self._wanted.repeats)
         followed = min(rows, min(end or limit, limit) - skipped) if can_follow else 0
-        listing = Listing(
+        lookup = IndexLookup(
             ranges, limit, check_flag("reverse", self._reverse), self._index is None, layout.rows, skipped, followed
         )
         if not isinstance(reader, Snapshot):
-            stored = await reader._run(first_entries.in_transaction(operations, listing, definition), timeout)
+            stored = await reader._run(first_entries.in_transaction(operations, lookup, definition), timeout)
             if definition:  # before any scan, or the transaction could depend on a wrong index
                 self._compare_index(stored)
             return
-        self._first = await reader._run(first_entries.in_snapshot(operations, listing, definition), timeout)
+        self._first = await reader._run(first_entries.in_snapshot(operations, lookup, definition), timeout)
         if self._size and len(self._first.entries) < self._size:
             self._size -= len(self._first.entries)
         if definition in self._first.values:

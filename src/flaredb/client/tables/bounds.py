@@ -14,7 +14,7 @@ from flaredb.client.interface import prefix_end
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.stored import JSON, Column, span
 from flaredb.tuples import pack, pack_part, unpack_leading
-from flaredb.txn.listing import HeadedRange, Position
+from flaredb.txn.index_lookup import Position, PrefixedRange
 
 PREFIXES_MAX = 1_000
 
@@ -148,7 +148,7 @@ class Selection:
         by_prefix = {(each := make(one, *limits)).prefix: each for one in given}
         return [by_prefix[each] for each in sorted(by_prefix)]
 
-    def ranges(self, stem: bytes, after: bytes | None = None, reverse: bool = False) -> list[HeadedRange]:
+    def ranges(self, stem: bytes, after: bytes | None = None, reverse: bool = False) -> list[PrefixedRange]:
         """The ranges below the stem of rows or entries, or what a scan has left of them after a stored key."""
         ranges = [(stem + prefix, stem + low, stem + high) for prefix, low, high in self._spans]
         if after is None:
@@ -156,9 +156,14 @@ class Selection:
         begin = len(stem) + len(self._prefix_of(after[len(stem) :]))
         rest, own = after[begin:], after[:begin]
         if reverse:
-            ends = (head + rest + b"\x00" * (head < own) for head, _, _ in ranges)
-            return [(head, low, max(low, min(high, end))) for (head, low, high), end in zip(ranges, ends, strict=True)]
-        return [(head, min(high, max(low, head + rest + b"\x00" * (head <= own))), high) for head, low, high in ranges]
+            ends = (prefix + rest + b"\x00" * (prefix < own) for prefix, _, _ in ranges)
+            return [
+                (prefix, low, max(low, min(high, end))) for (prefix, low, high), end in zip(ranges, ends, strict=True)
+            ]
+        return [
+            (prefix, min(high, max(low, prefix + rest + b"\x00" * (prefix <= own))), high)
+            for prefix, low, high in ranges
+        ]
 
     def _prefix_of(self, key: bytes) -> bytes:
         return pack(unpack_leading(key)[0][: self._fields]) if self.is_merged else self._spans[0][0]

@@ -31,7 +31,7 @@ def long_rows(result: Any) -> list[tuple[bytes, bytes]] | None:
     """The rows of a result that must be encoded by ``encode_long``; None for any other result."""
     if type(result) is PairsAnswer and not result.is_packed:
         has_more = result.error is not None or result.rest is not None or result.commit_ts or result.expiries
-        if has_more or result.listed or result.is_remembered or not has_only_values(result.pairs):
+        if has_more or result.lookup_parts or result.is_remembered or not has_only_values(result.pairs):
             return None
         result = result.pairs
     return result if type(result) is list and is_long(result) else None

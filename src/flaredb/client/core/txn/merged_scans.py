@@ -10,10 +10,10 @@ from flaredb.client.core.results import Row
 from flaredb.client.core.scan_spec import check_scan
 from flaredb.client.core.steps import Plan, Together
 from flaredb.client.core.txn.operations import TxnOperations
-from flaredb.client.core.txn.reads import lists
+from flaredb.client.core.txn.reads import index_lookups
 from flaredb.client.core.txn.reads.cursors import TxnCursor
 from flaredb.client.core.txn.state.read_cache import ReadCache
-from flaredb.txn.listing import ENTRIES_MAX, HeadedRange, Listing, Position
+from flaredb.txn.index_lookup import ENTRIES_MAX, IndexLookup, Position, PrefixedRange
 
 RANGES_AT_ONCE = 64
 
@@ -24,7 +24,7 @@ PAGE_ROWS_UNLIMITED = 16
 
 @dataclass(slots=True)
 class _Part:
-    head: bytes
+    prefix: bytes
     cursor: TxnCursor
     last: Position | None = None
 
@@ -34,13 +34,13 @@ class Merge:
 
     Each range first gives a small share of the rows that are wanted. Only those that could have earlier rows than the
     last wanted one are asked again. A transaction depends on all rows that were taken from the ranges.
-    One list for each region fetches these pages into the cache.
+    One lookup for each region fetches these pages into the cache.
     """
 
     def __init__(
         self,
         operations: TxnOperations,
-        ranges: Iterable[HeadedRange],
+        ranges: Iterable[PrefixedRange],
         reverse: bool,
         keys_only: bool,
         limit: int | None,
@@ -48,12 +48,12 @@ class Merge:
         self._operations, self._reverse, self._left = operations, reverse, limit
         self._parts = [
             _Part(
-                head,
+                prefix,
                 operations.cursor(
                     check_scan(low, high, None, operations.options, limit=limit, reverse=reverse, keys_only=keys_only)
                 ),
             )
-            for head, low, high in ranges
+            for prefix, low, high in ranges
             if low < high
         ]
         self._fetched: list[tuple[Position, Row]] = []
@@ -105,16 +105,16 @@ class Merge:
 
     def _prefetch(self, parts: list[_Part], limit: int) -> Plan[None]:
         operations = self._operations
-        ranges = [(part.head, part.cursor.snapshot.low, part.cursor.snapshot.high) for part in parts]
+        ranges = [(part.prefix, part.cursor.snapshot.low, part.cursor.snapshot.high) for part in parts]
         do_ascend = all(before[2] <= after[1] for before, after in pairwise(ranges))
         if do_ascend and not operations.txn.protects_scans:  # which must lock a range before it reads
             view = yield from operations._view((deadline := operations._deadline()).ms)
-            listing = Listing(ranges, limit, self._reverse, parts[0].cursor.spec.projection.keys_only)
-            yield from lists.prefetch(operations.core, view, self._cache, listing, b"", deadline)
+            lookup = IndexLookup(ranges, limit, self._reverse, parts[0].cursor.spec.projection.keys_only)
+            yield from index_lookups.prefetch(operations.core, view, self._cache, lookup, b"", deadline)
 
     def _fetch_page(self, part: _Part) -> Plan[None]:
-        cursor, head = part.cursor, part.head
-        if page := [((row[0][len(head) :], head), row) for row in (yield from self._operations.page(cursor))]:
+        cursor, prefix = part.cursor, part.prefix
+        if page := [((row[0][len(prefix) :], prefix), row) for row in (yield from self._operations.page(cursor))]:
             self._fetched += page
             part.last = page[-1][0]
 

@@ -1,4 +1,4 @@
-"""Answers a list: merges the entries of its ranges, and follows them to their rows (docs/design/tables.md#lookups).
+"""Answers a lookup: merges the entries of its ranges, and follows them to their rows (docs/design/tables.md#lookups).
 
 Both are ordinary reads, which see locks, range deletes and expiry as all others do.
 """
@@ -13,8 +13,8 @@ from typing import Any
 from flaredb.model.keys import plain_key_from
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX, MIB
 from flaredb.model.pages import has_only_values, rows_in_page, size_of_rows
-from flaredb.txn.answers import Listed, PairsAnswer
-from flaredb.txn.commands import KvBatchGet, KvScan, ListEntries
+from flaredb.txn.answers import LookupParts, PairsAnswer
+from flaredb.txn.commands import KvBatchGet, KvLookup, KvScan
 from flaredb.txn.rows import encode_keys
 
 STEP_RANGES, STEP_ROWS = 32, 512
@@ -32,14 +32,14 @@ BatchGet = Callable[[KvBatchGet], Generator[int, None, Any]]
 _KEY, _PAIR = itemgetter(0), itemgetter(2)
 
 _Entry = tuple[bytes, int, Any]
-"""The rest of a key after its head, the number of its range, and its pair. These sort as positions do."""
+"""The rest of a key after its prefix, the number of its range, and its pair. These sort as positions do."""
 
 
-def list_entries(
-    command: ListEntries, region: tuple[bytes, bytes], scan_each: ScanEach, batch_get: BatchGet
+def look_up(
+    command: KvLookup, region: tuple[bytes, bytes], scan_each: ScanEach, batch_get: BatchGet
 ) -> Generator[int, None, PairsAnswer]:
     """Yields the bytes that each step has read. ``region``: its encoded bounds. Pre: the ranges can be read."""
-    listing, merge, read_bytes = command.listing, _Merge(command), 0
+    lookup, merge, read_bytes = command.lookup, _Merge(command), 0
     for size_bytes in merge.run(scan_each):
         yield size_bytes
         if (read_bytes := read_bytes + size_bytes) > READ_BYTES_MAX or merge.passed_rows > PASSED_ROWS_MAX:
@@ -51,12 +51,14 @@ def list_entries(
     stops: dict[int, Any] = {}
     for _, number, pair in merge.entries[passed:]:
         stops.setdefault(number, pair)
-    answer = PairsAnswer([*first[:passed], *stops.values()], listed=Listed(min(passed, len(first)), len(stops)))
+    answer = PairsAnswer(
+        [*first[:passed], *stops.values()], lookup_parts=LookupParts(min(passed, len(first)), len(stops))
+    )
     if expiries := merge.expiries:
         answer.expiries = {key: expiries[key] for key, _ in answer.pairs if key in expiries}
 
-    if listing.followed and room_bytes > 0 and has_only_values(first):
-        get = command.batch_get(_readable(listing.row_keys(first), command, region))
+    if lookup.followed and room_bytes > 0 and has_only_values(first):
+        get = command.batch_get(_readable(lookup.row_keys(first), command, region))
         get.page_bytes = room_bytes
         rows: PairsAnswer = yield from batch_get(get)
         answer.pairs += rows.pairs
@@ -64,14 +66,14 @@ def list_entries(
     return answer
 
 
-def _readable(keys: list[bytes], command: ListEntries, region: tuple[bytes, bytes]) -> list[bytes]:
+def _readable(keys: list[bytes], command: KvLookup, region: tuple[bytes, bytes]) -> list[bytes]:
     """The keys whose values the store can tell now. The client asks for the others itself."""
     low, high, committing = plain_key_from(region[0]), plain_key_from(region[1]), command.committing
-    stem = command.listing.stem
-    has_stem = low <= stem and (not region[1] or (stem < high and not high.startswith(stem)))
-    if command.reach is not None and not has_stem:
+    row_prefix = command.lookup.row_prefix
+    has_prefix = low <= row_prefix and (not region[1] or (row_prefix < high and not high.startswith(row_prefix)))
+    if command.reach is not None and not has_prefix:
         return command.reach([key for key in keys if len(key) <= KEY_SIZE_BYTES_MAX])
-    if has_stem and not committing and max(map(len, keys), default=0) <= KEY_SIZE_BYTES_MAX:
+    if has_prefix and not committing and max(map(len, keys), default=0) <= KEY_SIZE_BYTES_MAX:
         return keys
     return [
         key
@@ -83,17 +85,17 @@ def _readable(keys: list[bytes], command: ListEntries, region: tuple[bytes, byte
 class _Merge:
     """Reads in rounds: a share of each range, and more until it has an entry at or behind the last wanted one."""
 
-    def __init__(self, command: ListEntries) -> None:
-        self._listing = listing = command.listing
-        self._scan = command.scan(b"", b"", listing.limit, reverse=listing.reverse, key_only=listing.keys_only)
-        _, lows, highs = zip(*listing.ranges, strict=True)
+    def __init__(self, command: KvLookup) -> None:
+        self._listing = lookup = command.lookup
+        self._scan = command.scan(b"", b"", lookup.limit, reverse=lookup.reverse, key_only=lookup.keys_only)
+        _, lows, highs = zip(*lookup.ranges, strict=True)
         self._open: dict[int, Rest] = dict(enumerate(zip(encode_keys(lows), encode_keys(highs), strict=True)))
         """The ranges that must give more, by their numbers."""
         self.entries: list[_Entry] = []
-        """All that were read, in the list's order."""
+        """All that were read, in the lookup's order."""
         self.expiries: dict[bytes, int] = {}
         self.passed_rows = 0
-        self.limit = listing.limit
+        self.limit = lookup.limit
         """It falls if so many entries would not fit into a page."""
         self._page_bytes = command.page_bytes
 
@@ -117,8 +119,8 @@ class _Merge:
         if self.limit > STEP_ROWS and (size_bytes := size_of_rows(found.pairs)):
             self.limit = min(self.limit, self._page_bytes * len(found.pairs) // size_bytes + 1)
         for number, rest in zip(numbers, rests, strict=True):
-            head, _, high = self._listing.ranges[number]
-            begin, end = len(head), bisect_left(found.pairs, high, at, key=_KEY)  # the ranges ascend, in reverse too
+            prefix, _, high = self._listing.ranges[number]
+            begin, end = len(prefix), bisect_left(found.pairs, high, at, key=_KEY)  # the ranges ascend, in reverse too
             for pair in found.pairs[at:end]:
                 self.entries.append((pair[0][begin:], number, pair))
             at = end

@@ -10,16 +10,16 @@ from dataclasses import replace
 import pytest
 
 from flaredb.client.core.steps import Wait
-from flaredb.client.core.txn.reads import single_lists
+from flaredb.client.core.txn.reads import single_lookups
 from flaredb.client.core.txn.shared.read_credit import ReadCredit
 from flaredb.engine.base import BadBlock, TooManyDeleted
 from flaredb.store.reads.executor import ReadExecutor
 from flaredb.store.reads.reach import Reach
 from flaredb.tuples import pack
-from flaredb.txn.commands import MAX_TS, Commit, KvBatchGet, ListEntries, is_single_read
+from flaredb.txn.commands import MAX_TS, Commit, KvBatchGet, KvLookup, is_single_read
 from flaredb.txn.rows import encode_key
 from tests.promises.rig import Rig
-from tests.promises.test_lists import ENTRIES, ROWS, WIDE, Post, each_query, expected, filled, posts_of, split
+from tests.promises.test_lookups import ENTRIES, ROWS, WIDE, Post, each_query, expected, filled, posts_of, split
 
 
 def row(number):
@@ -65,14 +65,14 @@ def wide(test, **store):
 
 
 def before_the_rows(monkeypatch, wait_ms=300):
-    true = single_lists._Read._run_all
+    true = single_lookups._Read._run_all
 
     def late(read, plans):
         if plans:
             yield Wait(wait_ms)
         yield from true(read, plans)
 
-    monkeypatch.setattr(single_lists._Read, "_run_all", late)
+    monkeypatch.setattr(single_lookups._Read, "_run_all", late)
 
 
 @each_query
@@ -101,7 +101,7 @@ def test_a_feed_from_many_regions_asks_each_store_for_entries_and_for_rows(monke
         records, stores = await page(db, posts, 30, **query)
         assert records == expected(model, **query)[:30]
         assert max(stores.values()) == 2
-        assert 1 < sum(type(each) is ListEntries for each in db.link.sent) <= 3
+        assert 1 < sum(type(each) is KvLookup for each in db.link.sent) <= 3
 
         before_the_rows(monkeypatch, 1_000)
         reading = asyncio.create_task(page(db, posts, **query))
@@ -186,7 +186,7 @@ def test_a_commit_under_way_in_another_region_of_the_store_refuses_the_list():
 def test_a_response_that_arrives_after_the_lease_is_dropped(monkeypatch):
     async def test(rig):
         db, posts, model = await warm(rig)
-        true = single_lists._Read._list
+        true = single_lookups._Read._look_up
 
         def late(*arguments):
             answer = yield from true(*arguments)
@@ -194,7 +194,7 @@ def test_a_response_that_arrives_after_the_lease_is_dropped(monkeypatch):
             yield Wait(answer.lease_ms)
             return answer
 
-        monkeypatch.setattr(single_lists._Read, "_list", late)
+        monkeypatch.setattr(single_lookups._Read, "_look_up", late)
         assert await page(db, posts) == (expected(model, 1), None)
 
     wide(test)
@@ -278,7 +278,7 @@ def test_a_busy_reader_leases_the_definition_until_the_index_is_dropped():
     wide(test)
 
 
-@pytest.mark.parametrize("kind", [ListEntries, KvBatchGet])
+@pytest.mark.parametrize("kind", [KvLookup, KvBatchGet])
 def test_a_store_of_the_last_release_is_asked_only_now_and_then(kind):
     async def test(rig):
         db, posts, model = await warm(rig)
@@ -286,7 +286,7 @@ def test_a_store_of_the_last_release_is_asked_only_now_and_then(kind):
 
         def as_it_is_understood(step):
             if type(command := step.command) is kind and is_single_read(command):
-                fields = {"reaches": False} if kind is ListEntries else {"other_keys": [], "page_bytes": 0}
+                fields = {"reaches": False} if kind is KvLookup else {"other_keys": [], "page_bytes": 0}
                 step = type(step)(replace(command, **fields), step.route, step.due_ms)
             return encode(step)
 

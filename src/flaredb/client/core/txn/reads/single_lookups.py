@@ -1,4 +1,4 @@
-"""Reads a list and its rows without a timestamp, from however many regions (docs/design/tables.md#pages).
+"""Reads a lookup and its rows without a timestamp, from however many regions (docs/design/tables.md#pages).
 
 The first request fixes the moment of the read, and its response has the **limit**: a timestamp that PD had issued by
 then. Further requests, one for each store, ask for what that response lacks. A store refuses them if it meets a lock,
@@ -19,15 +19,15 @@ from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.history import History
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.cluster.regions import run_together
-from flaredb.client.core.txn.reads import lists, single_reads
+from flaredb.client.core.txn.reads import index_lookups, single_reads
 from flaredb.client.core.txn.reads.single_reads import PAGE_BYTES, answer_of, is_for_followers, leased, may_fit, size_of
 from flaredb.client.core.txn.shared.leased_keys import KnownValue
 from flaredb.client.core.txn.shared.server_features import Shortcut
 from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.model.region import Region
-from flaredb.txn.answers import Listed, PairsAnswer
-from flaredb.txn.commands import MAX_TS, SHORT_READ_ROWS, Isolation, KvBatchGet, ListEntries
-from flaredb.txn.listing import REMEMBERED_RANGES_MAX, Listing
+from flaredb.txn.answers import LookupParts, PairsAnswer
+from flaredb.txn.commands import MAX_TS, SHORT_READ_ROWS, Isolation, KvBatchGet, KvLookup
+from flaredb.txn.index_lookup import REMEMBERED_RANGES_MAX, IndexLookup
 
 IN_TURN_MAX = 2
 """A synchronous caller asks so many stores itself, one after the other. More are asked at once, by the I/O thread."""
@@ -35,22 +35,22 @@ IN_TURN_MAX = 2
 _CHECKING = Isolation.RC_CHECK_TS
 
 
-def may_list(core: TxnCore, listing: Listing, extra_key: bytes) -> bool:
+def may_look_up(core: TxnCore, lookup: IndexLookup, extra_key: bytes) -> bool:
     """Whether ``first_entries`` is worth trying. Any thread may ask."""
-    if not (0 < len(listing.ranges) <= REMEMBERED_RANGES_MAX and listing.limit <= SHORT_READ_ROWS):
+    if not (0 < len(lookup.ranges) <= REMEMBERED_RANGES_MAX and lookup.limit <= SHORT_READ_ROWS):
         return False
-    if core.features.is_refused(Shortcut.REACH, core.now_ms()) and _spans_regions(core, listing, extra_key):
+    if core.features.is_refused(Shortcut.REACH, core.now_ms()) and _spans_regions(core, lookup, extra_key):
         return False
     return (
-        lists.can_list(core)
-        and may_fit(core, listing.low, listing.followed)
-        and not is_for_followers(core, listing.low)
+        index_lookups.can_look_up(core)
+        and may_fit(core, lookup.low, lookup.followed)
+        and not is_for_followers(core, lookup.low)
     )
 
 
-def _spans_regions(core: TxnCore, listing: Listing, extra_key: bytes) -> bool:
-    rows = (listing.stem, listing.stem + b"\xff") if listing.followed else ()
-    return not _is_one_region(core, *listing.bounds(), extra_key, *rows)
+def _spans_regions(core: TxnCore, lookup: IndexLookup, extra_key: bytes) -> bool:
+    rows = (lookup.row_prefix, lookup.row_prefix + b"\xff") if lookup.followed else ()
+    return not _is_one_region(core, *lookup.bounds(), extra_key, *rows)
 
 
 def _is_one_region(core: TxnCore, first: bytes, *keys: bytes) -> bool:
@@ -58,18 +58,19 @@ def _is_one_region(core: TxnCore, first: bytes, *keys: bytes) -> bool:
     return route is not None and all(map(route.region.contains, keys))
 
 
-def first_entries(core: TxnCore, listing: Listing, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
-    """Read a list up to its limit, with its rows and the value of ``extra_key``. It is fit for a caller's thread.
+def first_entries(core: TxnCore, lookup: IndexLookup, extra_key: bytes, deadline: Deadline) -> Plan[PairsAnswer | None]:
+    """Read a lookup up to its limit, with its rows and the value of ``extra_key``. It is fit for a caller's thread.
 
-    The result's pairs are the entries, and then the row of each that is followed. ``listed.passed`` counts the entries.
+    The result's pairs are the entries, and then the row of each that is followed. ``lookup_parts.passed`` counts the
+    entries.
     """
-    if not (yield from single_reads.may_try(core, listing.low, listing.limit, deadline)):
+    if not (yield from single_reads.may_try(core, lookup.low, lookup.limit, deadline)):
         return None
-    read = _Read(core, extra_key, deadline, _spans_regions(core, listing, extra_key))
-    answer = yield from read.run(listing)
-    core.local.read_credit.note_try(listing.limit, has_succeeded=answer is not None)
-    if answer is not None and listing.followed and answer.pairs[listing.skipped :]:
-        core.local.row_sizes.note(listing.low, listing.followed, read.size_bytes)
+    read = _Read(core, extra_key, deadline, _spans_regions(core, lookup, extra_key))
+    answer = yield from read.run(lookup)
+    core.local.read_credit.note_try(lookup.limit, has_succeeded=answer is not None)
+    if answer is not None and lookup.followed and answer.pairs[lookup.skipped :]:
+        core.local.row_sizes.note(lookup.low, lookup.followed, read.size_bytes)
     elif read.size_bytes >= PAGE_BYTES:
         deadline.note_progress()
     return answer
@@ -80,7 +81,7 @@ def _end_in(keys: list[bytes], region: Region) -> int:
 
 
 class _Read:
-    """The requests of one list, and what they have found."""
+    """The requests of one lookup, and what they have found."""
 
     def __init__(self, core: TxnCore, extra_key: bytes, deadline: Deadline, spans_regions: bool) -> None:
         self._core, self._extra_key, self._deadline, self._spans_regions = core, extra_key, deadline, spans_regions
@@ -93,18 +94,18 @@ class _Read:
         self._is_refused = False
         self.size_bytes = 0
 
-    def run(self, listing: Listing) -> Plan[PairsAnswer | None]:
+    def run(self, lookup: IndexLookup) -> Plan[PairsAnswer | None]:
         if self._spans_regions:
-            divided, answers = yield from lists.fetch_across(listing, self._list_all, self._deadline)
+            divided, answers = yield from index_lookups.fetch_across(lookup, self._look_up_all, self._deadline)
         else:
-            divided, answers = listing, [(listing, (yield from self._list_first(listing, listing.bounds())))]
+            divided, answers = lookup, [(lookup, (yield from self._look_up_first(lookup, lookup.bounds())))]
         if self._is_refused:
             return None
-        first, values = lists.first_of(divided, answers), self._values
-        if not (first.is_all or len(first.entries) == listing.limit):
+        first, values = index_lookups.first_of(divided, answers), self._values
+        if not (first.is_all or len(first.entries) == lookup.limit):
             return None
-        wanted = first.entries[listing.skipped : listing.skipped + listing.followed]
-        keys = [listing.stem + value for _, value in wanted]
+        wanted = first.entries[lookup.skipped : lookup.skipped + lookup.followed]
+        keys = [lookup.row_prefix + value for _, value in wanted]
         if self._spans_regions:
             if self._extra_key not in values:
                 yield from self._use_lease()
@@ -113,7 +114,7 @@ class _Read:
         if self._is_refused or extra_value is None or None in rows:
             return None
         pairs: list[Any] = [*first.entries, *zip(keys, rows, strict=True)]
-        return PairsAnswer(pairs, extra_value=extra_value, listed=Listed(len(first.entries), 0))
+        return PairsAnswer(pairs, extra_value=extra_value, lookup_parts=LookupParts(len(first.entries), 0))
 
     def _use_lease(self) -> Plan[None]:
         """A lease counts if this clock has shown it throughout, and the first store knows of no time after its end."""
@@ -126,28 +127,28 @@ class _Read:
 
     # ------------------------------------------------ entries
 
-    def _list_all(self, listing: Listing) -> Plan[lists.Answers]:
+    def _look_up_all(self, lookup: IndexLookup) -> Plan[index_lookups.Answers]:
         """Ask each store for its ranges. Only a store that has all of them knows which rows are wanted."""
-        core, answers = self._core, lists.Answers()
-        by_store: dict[int, list[Listing]] = defaultdict(list)
-        for route, ranges in (yield from lists.by_region(core, listing, self._deadline.ms)):
-            by_store[route.store_id].append(structs.replace(listing, ranges=ranges))
+        core, answers = self._core, index_lookups.Answers()
+        by_store: dict[int, list[IndexLookup]] = defaultdict(list)
+        for route, ranges in (yield from index_lookups.by_region(core, lookup, self._deadline.ms)):
+            by_store[route.store_id].append(structs.replace(lookup, ranges=ranges))
 
-        def list_at(parts: list[Listing]) -> Plan[None]:
-            part = structs.replace(listing, ranges=[each for part in parts for each in part.ranges])
+        def look_up_at(parts: list[IndexLookup]) -> Plan[None]:
+            part = structs.replace(lookup, ranges=[each for part in parts for each in part.ranges])
             part = part if len(by_store) == 1 else structs.replace(part, skipped=0, followed=0)
-            send = self._list_first if self._version == MAX_TS else self._list
+            send = self._look_up_first if self._version == MAX_TS else self._look_up
             answers.append((part, (yield from send(part, core.rng.choice(parts).bounds()))))
 
         first, *others = by_store.values()
         if self._version == MAX_TS:
-            yield from list_at(first)
+            yield from look_up_at(first)
         else:
             others.append(first)
-        yield from self._run_all(list(map(list_at, others)))
+        yield from self._run_all(list(map(look_up_at, others)))
         return [] if self._is_refused else answers
 
-    def _list_first(self, listing: Listing, bounds: tuple[bytes, bytes]) -> Plan[PairsAnswer]:
+    def _look_up_first(self, lookup: IndexLookup, bounds: tuple[bytes, bytes]) -> Plan[PairsAnswer]:
         """A store that was paused may have been replaced, and know of later timestamps than its rows show.
 
         So its timestamp, and the rows of its other regions, count only if they arrive within its leases. One without a
@@ -157,7 +158,7 @@ class _Read:
         known_ts, began_ms = core.features.issued_ts, core.now_ms()
         if self._spans_regions and not _is_one_region(core, bounds[0], self._extra_key):
             self._lease = leased(core, self._extra_key)
-        answer = yield from self._list(listing, bounds, b"" if self._lease else self._extra_key)
+        answer = yield from self._look_up(lookup, bounds, b"" if self._lease else self._extra_key)
         if answer.extra_value is not None:
             self._values[self._extra_key] = answer.extra_value
         self._version = answer.limit_ts if answer.lease_ms else known_ts
@@ -166,16 +167,16 @@ class _Read:
         core.features.note_issued(answer.limit_ts)
         return answer
 
-    def _list(self, listing: Listing, bounds: tuple[bytes, bytes], extra_key: bytes = b"") -> Plan[PairsAnswer]:
-        command = ListEntries(*bounds, self._version, isolation=_CHECKING, listing=listing, page_bytes=PAGE_BYTES)
+    def _look_up(self, lookup: IndexLookup, bounds: tuple[bytes, bytes], extra_key: bytes = b"") -> Plan[PairsAnswer]:
+        command = KvLookup(*bounds, self._version, isolation=_CHECKING, lookup=lookup, page_bytes=PAGE_BYTES)
         command.reaches = self._spans_regions
-        answer = yield from lists.send(self._core, command, extra_key, self._deadline)
-        if answer.listed is None:
+        answer = yield from index_lookups.send(self._core, command, extra_key, self._deadline)
+        if answer.lookup_parts is None:
             self._is_refused = True
         elif command.reaches and not answer.limit_ts:
             self._note_old_store()
         else:
-            self._take(answer, sum(answer.listed))
+            self._take(answer, sum(answer.lookup_parts))
         return answer
 
     # ------------------------------------------------ rows

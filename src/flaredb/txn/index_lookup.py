@@ -1,4 +1,4 @@
-"""What a list asks for: the first entries of several ranges in one order, and the rows that they name.
+"""What a lookup asks for: the first entries of several ranges in one order, and the rows that they name.
 
 It is sent as a MessagePack array. A store refuses more fields than it knows. See docs/design/tables.md#lookups.
 """
@@ -17,23 +17,23 @@ RANGES_MAX, ENTRIES_MAX = 256, 4_096
 REMEMBERED_RANGES_MAX = 32
 """Of one without a timestamp."""
 
-HeadedRange = tuple[bytes, bytes, bytes]
-"""The head that all keys of a range begin with, and the range's bounds [low, high)."""
+PrefixedRange = tuple[bytes, bytes, bytes]
+"""The prefix that all keys of a range begin with, and the range's bounds [low, high)."""
 
 Position = tuple[bytes, bytes]
-"""Orders the keys of several ranges: the rest of a key after its head, and then the head."""
+"""Orders the keys of several ranges: the rest of a key after its prefix, and then the prefix."""
 
 _LOW = _VALUE = itemgetter(1)
 
 
-class Listing(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
+class IndexLookup(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """The first ``limit`` entries of ascending ranges, in the order of their positions."""
 
-    ranges: list[HeadedRange]
+    ranges: list[PrefixedRange]
     limit: int
     reverse: bool = False
     keys_only: bool = False
-    stem: bytes = b""
+    row_prefix: bytes = b""
     """An entry names the row whose key is this and the entry's value."""
     skipped: int = 0
     followed: int = 0
@@ -61,6 +61,6 @@ class Listing(Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
         return parts
 
     def row_keys(self, entries: list[tuple[bytes, bytes]]) -> list[bytes]:
-        """The keys of the wanted rows, each once. ``entries``: the first of the list."""
-        stem, wanted = self.stem, entries[self.skipped : self.skipped + self.followed]
-        return list(map(stem.__add__, dict.fromkeys(map(_VALUE, wanted))))
+        """The keys of the wanted rows, each once. ``entries``: the first of the lookup."""
+        row_prefix, wanted = self.row_prefix, entries[self.skipped : self.skipped + self.followed]
+        return list(map(row_prefix.__add__, dict.fromkeys(map(_VALUE, wanted))))

@@ -13,7 +13,7 @@ from flaredb.client.core.steps import Wait
 from flaredb.errors import ConflictError
 from flaredb.sim.workloads.admin import Admin
 from flaredb.tuples import pack
-from flaredb.txn.commands import MAX_TS, KvScan, ListEntries
+from flaredb.txn.commands import MAX_TS, KvLookup, KvScan
 from flaredb.txn.rows import encode_key
 from tests.promises.rig import Rig
 from tests.promises.test_reads import sent
@@ -61,7 +61,7 @@ def become_tikv(db):
     encode = db.link._encode
 
     def without_listing(step):
-        if isinstance(asked := step.command, ListEntries):
+        if isinstance(asked := step.command, KvLookup):
             step.command = KvScan(asked.start_key, asked.end_key, 0, asked.version)
         return encode(step)
 
@@ -78,7 +78,7 @@ def test_a_page_takes_one_request_and_with_a_timestamp_one_for_each_other_region
             assert page.records == expected(model, **query)[at : at + 5]
             others = {sum(bound <= ROWS + pack((post.id,)) for bound in bounds) for post in page.records} - {0}
             version, requests, cursor = db.link.sent[0].version, sent(db), page.cursor
-            assert (requests["ListEntries"], requests.total()) == (1, 1 if version == MAX_TS else 1 + len(others))
+            assert (requests["KvLookup"], requests.total()) == (1, 1 if version == MAX_TS else 1 + len(others))
         return version
 
     async def test(rig):
@@ -107,7 +107,7 @@ def test_only_a_page_that_reaches_the_end_of_a_region_asks_the_next(reverse):
                     page, requests = await table.index("author").page(1, limit=limit, reverse=reverse), sent(db)
                     assert page.records == expected(model, 1, reverse=reverse)[:limit]
                     gets = int(table is not posts or lists > 1)
-                    assert (requests["ListEntries"], requests["KvScan"], requests["KvBatchGet"]) == (lists, 0, gets)
+                    assert (requests["KvLookup"], requests["KvScan"], requests["KvBatchGet"]) == (lists, 0, gets)
 
     Rig((), [ROWS]).run(test)
 
@@ -117,7 +117,7 @@ def test_a_pessimistic_page_finds_its_range_to_lock_in_the_list():
         db, posts, _ = await filled(rig)
         async with db.transaction(pessimistic=True) as txn:
             await posts.within(txn).index("author").page(1, limit=5)
-            assert sent(db) == {"ListEntries": 1, "LockRange": 1}
+            assert sent(db) == {"KvLookup": 1, "LockRange": 1}
 
     Rig().run(test)
 
@@ -130,7 +130,7 @@ def test_tikv_is_asked_for_a_list_only_now_and_then(query):
         for pause_s, lists in ((0, 1), (0, 0), (11, 1)):
             await asyncio.sleep(pause_s)
             assert (await posts.index("author").page(**query, limit=5)).records == expected(model, **query)[:5]
-            assert sent(db)["ListEntries"] == lists
+            assert sent(db)["KvLookup"] == lists
 
     Rig().run(test)
 
