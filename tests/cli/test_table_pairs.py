@@ -34,7 +34,7 @@ def everything(db):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("deleted", [LAYOUT.stem, LAYOUT.rows, LAYOUT.below("index")])
+@pytest.mark.parametrize("deleted", [LAYOUT.table_prefix, LAYOUT.rows, LAYOUT.below("index")])
 @pytest.mark.parametrize("options", [[], ["--if-absent"]])
 def test_what_was_deleted_comes_back_with_its_very_expiry(rig, db, file, deleted, options):
     before = everything(db)

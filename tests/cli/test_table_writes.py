@@ -78,7 +78,11 @@ def test_drop_asks_first(rig, db, books, is_damaged):
     assert "table 'books' with 1 row: confirm it with --yes" in run("table", "drop", "books").err
     for answer, is_left in ((b"n\n", True), (b"y\n", False)):
         rig.stdin(answer, is_terminal=True)
-        assert bool(run("table", "drop", "books").code) == bool(db.count(prefix=Layout(b"", "books").stem)) == is_left
+        assert (
+            bool(run("table", "drop", "books").code)
+            == bool(db.count(prefix=Layout(b"", "books").table_prefix))
+            == is_left
+        )
     assert (db.tables(), run("table", "drop", "books", "--yes").code) == (["books2"], 1)
 
 

@@ -53,7 +53,7 @@ class PageQuery:
         self._limit = limit
         self._key_bytes_max = options.key_size_bytes_max
         self._checksum = crc32(b"%d %d %b%b" % (bool(reverse), len(self.low), self.low, self.high) + order)
-        self._stem = _common_prefix(self.low, self.high)
+        self._key_prefix = _common_prefix(self.low, self.high)
 
     def page[Keyed: tuple[bytes, ...]](self, rows: list[Keyed]) -> Page[Keyed]:
         """The page of the first rows. A row beyond the limit shows that another page follows."""
@@ -72,7 +72,7 @@ class PageQuery:
         if not isinstance(cursor, str):
             raise TypeError(f"after must be the cursor of a page, which is a str, or None, not {type(cursor).__name__}")
         try:
-            key = self._stem + urlsafe_b64decode(cursor + "==")[_HEAD_BYTES:]
+            key = self._key_prefix + urlsafe_b64decode(cursor + "==")[_HEAD_BYTES:]
         except ValueError:
             key = b""
         is_inside = self.low <= key and (not self.high or key < self.high) and len(key) <= self._key_bytes_max
@@ -84,7 +84,7 @@ class PageQuery:
         return key
 
     def _cursor(self, key: bytes) -> str:
-        data = _VERSION + crc32(key, self._checksum).to_bytes(4) + key[len(self._stem) :]
+        data = _VERSION + crc32(key, self._checksum).to_bytes(4) + key[len(self._key_prefix) :]
         return urlsafe_b64encode(data).decode().rstrip("=")
 
 

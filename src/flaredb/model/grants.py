@@ -56,8 +56,8 @@ class Prefixes:
         self.ranges: list[tuple[bytes, bytes]] = []
         """The same keys as ascending ranges that do not touch."""
         for start in self.all:
-            stem = start.rstrip(b"\xff")
-            end = stem and stem[:-1] + bytes([stem[-1] + 1])
+            prefix = start.rstrip(b"\xff")
+            end = prefix and prefix[:-1] + bytes([prefix[-1] + 1])
             if not self.ranges or b"" < self.ranges[-1][1] < start:
                 self.ranges.append((start, end))
             elif self.ranges[-1][1] == start:

@@ -123,11 +123,11 @@ class Take(Struct, array_like=True, forbid_unknown_fields=True):
     start: bytes
     end: bytes
     name_at: int
-    stem: bytes
+    row_prefix: bytes
     """This and the name make the key of the entry's row, which must have a value."""
 
     inserts: list[tuple[bytes, bytes]]
-    """The stems of keys that must have no value, and what they get. The name replaces the first ``*`` of a value."""
+    """The prefixes of keys that must have no value, and what they get. The name replaces the first ``*`` of a value."""
 
 
 class Clauses(Struct, array_like=True, forbid_unknown_fields=True):

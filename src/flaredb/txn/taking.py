@@ -28,8 +28,8 @@ def with_first_entry(command: ConditionalWrite, view: View, ts: int, busy: Colle
         found = reads.answer(KvScan(take.start, take.end, min(len(busy) + LOCKED_MAX + 1, CHECKED_ROWS_MAX), ts)).pairs
         entry, listed = next((pair for pair in found if type(pair[1]) is bytes and pair[0] not in busy), (b"", b""))
         name = entry[take.name_at :]
-        row = take.stem + name
-        inserts = [Mutation(Op.INSERT, stem + name, value.replace(b"*", name, 1)) for stem, value in take.inserts]
+        row = take.row_prefix + name
+        inserts = [Mutation(Op.INSERT, prefix + name, value.replace(b"*", name, 1)) for prefix, value in take.inserts]
         keys = [row, *(each.key for each in inserts)]
         if not name or not all(take.low <= key < take.high and len(key) <= len(entry) for key in keys):
             return command

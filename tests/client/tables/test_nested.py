@@ -503,7 +503,7 @@ def test_the_last_release_is_refused_only_while_a_table_has_a_nested_index(tmp_p
         assert ask("txn.commit()") == "ConflictError"
         for call in ("put(P(8, 'x', {}))", "delete(1)", "update(1, lambda p: P(1, 'y', {}))", "delete_range(start=1)"):
             assert ask(f"old.{call}") == "TableError"
-        assert [pair for pair in db.scan() if pair in stored or pair[0].startswith(LAYOUT.stem)] == stored
+        assert [pair for pair in db.scan() if pair in stored or pair[0].startswith(LAYOUT.table_prefix)] == stored
         assert ids(table, "country", "DE") == ids(table, "flat", "x") == [0, 1, 2, 3, 4]
         table.drop_index("country")
         assert ask("old.put(P(8, 'x', {})) or old.index('flat').count('x')") == "6"

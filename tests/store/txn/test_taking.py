@@ -70,7 +70,7 @@ def test_a_prewritten_entry_is_passed(rig):
         ({b"q/entry/0": b"has no row"}, {}),
         ({b"q/entry/": b"has no name", b"q/row/": b"v"}, {}),
         ({b"q/row/a": bytes(TAKEN_BYTES_MAX + 1)}, {}),
-        ({b"r/a": b"v"}, {"stem": b"r/"}),
+        ({b"r/a": b"v"}, {"row_prefix": b"r/"}),
         ({}, {"inserts": [(b"r/", b"v")]}),
         ({}, {"inserts": [(b"q/longer than the entry/", b"v")]}),
     ],

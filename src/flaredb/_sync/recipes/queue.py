@@ -269,14 +269,14 @@ class Queue(Counted, Generic[V]):
 
         Errors: CodecError for the first job that does not decode, after all those that do.
         """
-        stem, failure = self._prefix + b"dead/", None
-        for key, data in self._db.scan(prefix=stem):
+        prefix, failure = self._prefix + b"dead/", None
+        for key, data in self._db.scan(prefix=prefix):
             try:
                 decoded = self._decoded(key, data)
             except CodecError as error:
                 failure = failure or error
             else:
-                yield key.removeprefix(stem), decoded
+                yield key.removeprefix(prefix), decoded
         if failure is not None:
             raise failure
 

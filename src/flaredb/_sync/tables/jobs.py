@@ -28,7 +28,16 @@ from flaredb.client.tables.nested import with_record_values
 from flaredb.client.tables.old_class import converted
 from flaredb.client.tables.records import RecordType
 from flaredb.client.tables.results import Progress
-from flaredb.client.tables.stored import OWN_REWRITE, Definition, Job, Row, StoredIndex, shown_key, span, version_of
+from flaredb.client.tables.stored import (
+    OWN_REWRITE,
+    Definition,
+    Job,
+    Row,
+    StoredIndex,
+    prefix_range,
+    shown_key,
+    version_of,
+)
 from flaredb.errors import (
     CodecError,
     KeyExistsError,
@@ -297,13 +306,13 @@ class Jobs(Generic[R]):
     def _sweep(self, timeout: Timeout = None) -> None:
         """Delete the entries of dropped indexes. Nobody can write them any more, and no version is used again."""
         layout = self._layout
-        stem, end = span(layout.below("index"))
+        prefix, end = prefix_range(layout.below("index"))
         with self._db.snapshot(timeout=timeout) as moment:
             data, retired = moment.get_many([layout.definition, layout.retired])
             kept = {layout.entries_of(index) for index in layout.parse(data).indexes} if data else set()
-            start, dropped = stem, []
-            while found := [name[len(stem) :] for name in moment.scan(start, end, keys_only=True, limit=1)]:
-                low, start = span(layout.below("index", *unpack(found[0])[:2]))
+            start, dropped = prefix, []
+            while found := [name[len(prefix) :] for name in moment.scan(start, end, keys_only=True, limit=1)]:
+                low, start = prefix_range(layout.below("index", *unpack(found[0])[:2]))
                 dropped += [(low, start)] * (low not in kept)
         for low, high in dropped:
             try:
@@ -377,7 +386,7 @@ class Jobs(Generic[R]):
             job, definition = moment.get_many([layout.below("rewrite", name), layout.definition])
             self._declared.definition(definition)
             if job is None:
-                for stored_key, data in moment.scan(*span(layout.rows)):
+                for stored_key, data in moment.scan(*prefix_range(layout.rows)):
                     key = stored_key[len(layout.rows) :]
                     convert(key, layout.row(key, data))
 
@@ -418,11 +427,11 @@ class Jobs(Generic[R]):
         self._declared.check_version(version)
         limit = LONG_CALL_S if timeout is None else timeout
         try:
-            self._db.delete_range(*span(self._layout.stem), timeout=limit)
+            self._db.delete_range(*prefix_range(self._layout.table_prefix), timeout=limit)
         except TransactionTooLargeError:
             self._run("rows", "drop", step, timeout)
             self._sweep(timeout)
-            self._db.delete_range(*span(self._layout.stem), timeout=limit)
+            self._db.delete_range(*prefix_range(self._layout.table_prefix), timeout=limit)
 
     # ------------------------------------------------------------ batches
 
@@ -501,9 +510,9 @@ class Jobs(Generic[R]):
 
     def _next_rows(self, reader: Transaction | Snapshot, job: Job, limit: int) -> tuple[dict[bytes, bytes], bool]:
         """The stored rows of a batch by their keys, and whether more may follow."""
-        stem, found, size_bytes = self._layout.rows, {}, 0
-        for name, data in reader.scan(stem + job.start, stem + job.end, limit=limit):
-            found[name[len(stem) :]] = data
+        prefix, found, size_bytes = self._layout.rows, {}, 0
+        for name, data in reader.scan(prefix + job.start, prefix + job.end, limit=limit):
+            found[name[len(prefix) :]] = data
             if (size_bytes := size_bytes + len(data)) >= BATCH_BYTES:
                 return found, True
         return found, len(found) == limit

@@ -75,11 +75,11 @@ class Loading(Generic[R]):
 
     def _rehearse(self) -> None:
         """Find the flaws that show only in the rows as they will be written, with their stored fields and defaults."""
-        stem, indexes = self._table._declared.layout.rows, self._table._declared.indexes.values()
+        prefix, indexes = self._table._declared.layout.rows, self._table._declared.indexes.values()
         needs_old_rows = self._has_incomplete_rows or any(index.unique for index in indexes)
         for rows in self._spool if needs_old_rows or indexes else ():
             keys = [row.key for row in rows if needs_old_rows and row.given is not None]
-            stored = self._table._source.get_many([stem + k for k in keys], timeout=self._timeout) if keys else []
+            stored = self._table._source.get_many([prefix + k for k in keys], timeout=self._timeout) if keys else []
             may_repeat = self._last_wins and needs_old_rows
             self._records.rehearse(rows, dict(zip(keys, stored, strict=True)), self._spool, may_repeat)
 

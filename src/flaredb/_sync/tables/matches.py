@@ -54,7 +54,7 @@ class Matches:
     ) -> None:
         self._reader, self._declared, self._index, self._wanted = reader, declared, index, wanted
         self._timeout, self._reverse, self._is_assumed = timeout, reverse, is_assumed
-        self.stem = declared.layout.stem_of(index)
+        self.key_prefix = declared.layout.prefix_of(index)
         self._first = FirstEntries([], is_all=False)
         """What is left of the lookup that a snapshot's query has begun with."""
         self._after: bytes | None = None
@@ -84,7 +84,7 @@ class Matches:
         return self._by_entries(rows_at_once, offset, None if limit is None else offset + limit, keys_only, spare)
 
     def _rows(self, offset: int, limit: int | None, keys_only: bool) -> Iterator[Found]:
-        ((_, low, high),), after, begin = self._wanted.ranges(self.stem), self._after, len(self.stem)
+        ((_, low, high),), after, begin = self._wanted.ranges(self.key_prefix), self._after, len(self.key_prefix)
         reader, reverse, timeout = self._reader, self._reverse, self._timeout
         if offset or keys_only:
             size = offset if not keys_only else None if limit is None else offset + limit
@@ -147,7 +147,9 @@ class Matches:
         """Ask for the first entries, the definition and up to ``rows`` of the returned rows together."""
         reader, layout, timeout = self._reader, self._declared.layout, self._timeout
         operations, definition = reader._operations.for_call(None, timeout), layout.definition * self._is_assumed
-        ranges = [each for each in self._wanted.ranges(self.stem, self._after, self._reverse) if each[1] < each[2]]
+        ranges = [
+            each for each in self._wanted.ranges(self.key_prefix, self._after, self._reverse) if each[1] < each[2]
+        ]
         for _, low, high in ranges:
             check_range(low, high, None, operations.options)
         limit = self._size if self._size and self._size <= ENTRIES_AT_ONCE else first
@@ -175,13 +177,13 @@ class Matches:
             entries = self._scan_entries(count)
         if entries:
             self._after = entries[-1][0]
-        return entries if self._index else [(name, name[len(self.stem) :]) for name, _ in entries]
+        return entries if self._index else [(name, name[len(self.key_prefix) :]) for name, _ in entries]
 
     def _scan_entries(self, count: int) -> list[Row]:
         reader, timeout = self._reader, self._timeout
         if self._entries is None or self._unread == 0:
             self._unread, self._size = self._size, self._size and 2 * self._size
-            ranges = self._wanted.ranges(self.stem, self._after, self._reverse)
+            ranges = self._wanted.ranges(self.key_prefix, self._after, self._reverse)
             if not self._wanted.is_one_range:
                 operations = reader._operations.for_call(None, timeout)
                 self._entries = Merge(operations, ranges, self._reverse, self._index is None, self._unread)
@@ -217,14 +219,18 @@ class Matches:
 
     def _own_rows(self, entries: list[Row]) -> dict[bytes, bytes | None]:
         """Like _fetch, for the rows that a transaction has written or locked. They cost no request."""
-        stem = self._declared.layout.rows
-        own = self._reader._operations.txn.own_values(stem + key for _, key in entries)
-        return {name[len(stem) :]: row for name, row in own.items()}
+        prefix = self._declared.layout.rows
+        own = self._reader._operations.txn.own_values(prefix + key for _, key in entries)
+        return {name[len(prefix) :]: row for name, row in own.items()}
 
     def _matching(self, entries: list[Row], rows: dict[bytes, bytes | None]) -> list[Found]:
         """Pre: the rows are in the order of their entries, and earlier matches are not among them."""
         layout, index, seen, found = self._declared.layout, self._index, self._seen, []
-        if index and len(rows) == len(entries) > 1 and have_entries(index, self.stem, entries, list(rows.values())):
+        if (
+            index
+            and len(rows) == len(entries) > 1
+            and have_entries(index, self.key_prefix, entries, list(rows.values()))
+        ):
             if seen is not None:
                 seen.update(rows)
             return [(entry, key, rows[key] or b"") for entry, key in entries]
@@ -232,7 +238,7 @@ class Matches:
             if (row := rows.get(key, b"")) is None or (seen is not None and key in seen):
                 continue
             if index and key in rows and (own := entries_of(layout, index, key, row)) not in ([entry], None):
-                first = self._wanted.first(self.stem, own or [], self._reverse)
+                first = self._wanted.first(self.key_prefix, own or [], self._reverse)
                 if first is None or (first != entry and (seen is None or isinstance(self._reader, Snapshot))):
                     continue
             if seen is not None:

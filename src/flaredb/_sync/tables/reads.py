@@ -19,7 +19,7 @@ from flaredb.client.tables.arrow import require_pyarrow
 from flaredb.client.tables.bounds import Selection
 from flaredb.client.tables.declaration import Declaration, as_tuple
 from flaredb.client.tables.entry_check import are_matches
-from flaredb.client.tables.stored import StoredIndex, span
+from flaredb.client.tables.stored import StoredIndex, prefix_range
 from flaredb.errors import CodecError, RequestRefusedError
 from flaredb.model.limits import MIB
 from flaredb.txn.index_lookup import IndexLookup
@@ -182,7 +182,7 @@ class Query(Generic[R]):
         client, known, reverse = client_of(self._source), self._known_index(wanted), check_flag("reverse", reverse)
 
         def query_of(index: StoredIndex | None) -> PageQuery:
-            low, high, order = wanted.pages(self._declared.layout.stem_of(index))
+            low, high, order = wanted.pages(self._declared.layout.prefix_of(index))
             return PageQuery(low, high, None, reverse, limit, client.options, order)
 
         def read(index: StoredIndex | None, is_assumed: bool) -> _Stored:
@@ -236,7 +236,7 @@ class Query(Generic[R]):
             last = query.last_key(after)
         except ValueError:  # the cursor may belong to a newer index
             return None
-        ranges = [each for each in wanted.ranges(layout.stem_of(index), last, reverse) if each[1] < each[2]]
+        ranges = [each for each in wanted.ranges(layout.prefix_of(index), last, reverse) if each[1] < each[2]]
         if not ranges or max(map(len, chain.from_iterable(ranges))) > client_of(source).options.key_size_bytes_max:
             return None
         return IndexLookup(ranges, offset + limit + 1, reverse, False, layout.rows, offset, 0 if keys_only else limit)
@@ -281,7 +281,7 @@ class Query(Generic[R]):
                 return counted
             matches = Matches(reader, self._declared, index, wanted, timeout)
             if not wanted.repeats:
-                operations, ranges = reader._operations, wanted.ranges(matches.stem)
+                operations, ranges = reader._operations, wanted.ranges(matches.key_prefix)
                 counts = [operations.count(low, high, None, None, timeout) for _, low, high in ranges]
                 return sum(reader._run(together(operations, counts), timeout))
             rows = 0
@@ -300,7 +300,7 @@ class Query(Generic[R]):
         self._allow_lease(reader)
         operations.txn.check_open()
         reads: list[Any] = [operations.get(layout.definition, None, timeout)]
-        reads += [operations.count(*each[1:], None, None, timeout) for each in wanted.ranges(layout.stem_of(index))]
+        reads += [operations.count(*each[1:], None, None, timeout) for each in wanted.ranges(layout.prefix_of(index))]
         stored, *counts = reader._run(first_reads(operations.for_call(None, timeout), reads), timeout)
         reader._definitions[layout.definition] = stored
         return int(sum(counts))
@@ -353,7 +353,7 @@ class Query(Generic[R]):
     def _examples(self, timeout: Timeout) -> list[tuple[bytes, bytes]]:
         """The first and last stored rows of the table, on which no commit depends. Rights may leave it without any."""
         found: list[tuple[bytes, bytes]] = []
-        low, high = span(self._declared.layout.rows)
+        low, high = prefix_range(self._declared.layout.rows)
         with self._moment(timeout) as moment, suppress(RequestRefusedError):
             reader = moment.unchecked if isinstance(moment, Transaction) else moment
             for reverse in (False, True):
@@ -419,11 +419,11 @@ class Query(Generic[R]):
         definition = self._declared.definition(stored)
         index = None if self._index is None else self._declared.ready_index(definition, self._index)
         if wanted.incomparable:
-            reasons = {layout.stem_of(index) + other: why for other, why in wanted.incomparable.items()}
-            others = Merge(operations, [(stem, *span(stem)) for stem in sorted(reasons)], False, True, 1)
+            reasons = {layout.prefix_of(index) + other: why for other, why in wanted.incomparable.items()}
+            others = Merge(operations, [(prefix, *prefix_range(prefix)) for prefix in sorted(reasons)], False, True, 1)
             reader._run(others.fetch(1), timeout)
             for name, _ in others.take(1):
-                raise TypeError(next(why for stem, why in reasons.items() if name.startswith(stem)))
+                raise TypeError(next(why for prefix, why in reasons.items() if name.startswith(prefix)))
         return index
 
     def _scan(

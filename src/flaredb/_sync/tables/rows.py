@@ -26,8 +26,8 @@ from flaredb.client.tables.stored import (
     defaults_of,
     encode_row,
     has_original,
+    prefix_range,
     shown_key,
-    span,
     version_of,
 )
 from flaredb.errors import (
@@ -126,7 +126,7 @@ class Rows(Generic[R]):
         txn._operations.core.stable_keys.note(layout.definition, layout.rows_end)
         stored, *found = txn.get_many([layout.definition, *names])
         if stored is None:
-            is_empty = not txn.count(*span(layout.rows))  # a delete of a range around it may have left rows
+            is_empty = not txn.count(*prefix_range(layout.rows))  # a delete of a range around it may have left rows
             stored = declared.new_definition(txn.start_ts, is_empty).encoded()
             txn.put(layout.definition, stored)
         upgraded = (declared.overriding if purpose == "redefine" else declared.definition)(stored, txn.start_ts)

@@ -20,7 +20,7 @@ from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.records import suggestion
 from flaredb.client.tables.results import TableCheck
 from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
-from flaredb.client.tables.stored import Definition, Row, StoredIndex, span
+from flaredb.client.tables.stored import Definition, Row, StoredIndex, prefix_range
 from flaredb.errors import ClientError, CodecError, KeyTooLargeError, TableError
 
 BUCKETS = 1024
@@ -84,7 +84,7 @@ def require_trial(
             f"{found.problems[0]}. The table is unchanged: call check_upgrade(), and then build_indexes()"
         )
     if purpose == "redefine" and (stored.fields, stored.upgrades) != (new.fields, new.upgrades):
-        txn.join().require_none(*span(declared.layout.rows), trial.refuses)
+        txn.join().require_none(*prefix_range(declared.layout.rows), trial.refuses)
     return trial.needs_rewrite
 
 
@@ -128,7 +128,7 @@ class Trial:
         """Try the rows, except those under the ``skipped`` keys."""
         rows, begun_ms = 0, self._now_ms()
         until_ms = begun_ms + (WRITE_MS if deadline is None else min(WRITE_MS, (deadline.ms - begun_ms) // 4))
-        for name, data in reader.scan(*span(self._declared.layout.rows)):
+        for name, data in reader.scan(*prefix_range(self._declared.layout.rows)):
             if self._purpose == "write" and rows >= WRITE_ROWS_MIN and self._now_ms() >= until_ms:
                 raise TableError(
                     f"table {self._declared.layout.name!r} keeps version {self.stored.version}, because this write had "
@@ -195,7 +195,7 @@ class Trial:
         layout, holders = self._declared.layout, dict[bytes, bytes]()
         repeated = (each for bucket in self._hashes.values() for each, times in Counter(bucket).items() if times > 1)
         if suspects := set(islice(repeated, PROBLEMS_MAX)):
-            for name, data in reader.scan(*span(layout.rows)):
+            for name, data in reader.scan(*prefix_range(layout.rows)):
                 key = name[len(layout.rows) :]
                 try:
                     entries = [] if name in skipped else self._entries(key, *layout.versioned_row(key, data))

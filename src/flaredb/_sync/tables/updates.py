@@ -20,7 +20,7 @@ from flaredb._sync.tables.source import Source
 from flaredb.client.interface import Timeout
 from flaredb.client.tables.bounds import PREFIXES_MAX, Selection
 from flaredb.client.tables.results import noting_stop
-from flaredb.client.tables.stored import Row, shown_key, span
+from flaredb.client.tables.stored import Row, prefix_range, shown_key
 from flaredb.errors import KeyExistsError, TableError, TransactionTooLargeError, UniqueError
 from flaredb.model.limits import MIB
 from flaredb.values.formats import to_builtin
@@ -105,8 +105,12 @@ class _Update(Generic[R]):
         return self._changed
 
     def _follow_abandoned(self, txn: Transaction) -> None:
-        stem, is_index = self._layout.rows, self._query._index is not None  # any row may be about to enter its range
-        ranges = [span(stem)] if is_index else [(stem + part.low, stem + part.high) for part in self._wanted.parts]
+        prefix, is_index = self._layout.rows, self._query._index is not None  # any row may be about to enter its range
+        ranges = (
+            [prefix_range(prefix)]
+            if is_index
+            else [(prefix + part.low, prefix + part.high) for part in self._wanted.parts]
+        )
         txn._run(txn._operations.follow_abandoned((), ranges))
 
     def _id_of(self, reader: Reader) -> int | None:
@@ -177,7 +181,7 @@ class _Update(Generic[R]):
         index = None if self._query._index is None else declared.ready_index(rows.definition, self._query._index)
 
         def convert(key: bytes, old: Row) -> tuple[Row, R] | None:
-            if index and not self._wanted.first(layout.stem_of(index), layout.entries_if_any(index, key, old), False):
+            if index and not self._wanted.first(layout.prefix_of(index), layout.entries_if_any(index, key, old), False):
                 return None
             if (result := self._if_changed(declared.record(key, msgspec.json.encode(old)))) is None:
                 return None

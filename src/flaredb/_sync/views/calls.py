@@ -309,10 +309,10 @@ class TypedWrites(TypedReads[K, V], TypedDictWrites[K, V]):
         An empty prefix or bound and a range without bounds raise a ValueError. ``everything=True`` empties the view.
         ``in_batches``: in many transactions, as the database does it. A lone positional bound raises TypeError.
         """
-        low, high, stem = self._coding.bounds(start, end, prefix)
-        check_deleted_range(low, high, stem, everything, client_of(self._calls).options)
+        low, high, key_prefix = self._coding.bounds(start, end, prefix)
+        check_deleted_range(low, high, key_prefix, everything, client_of(self._calls).options)
         if self._coding.has_tuple_keys:
-            whole, first, last = (None if key is None else unpack(key) for key in (stem, low, high))
+            whole, first, last = (None if key is None else unpack(key) for key in (key_prefix, low, high))
             check_deleted_tuples(whole or (), first, last)
         options = dict(raw, everything=everything and not self.prefix, in_batches=in_batches, timeout=timeout)
         low, high = self._coding.range(start, end, prefix)

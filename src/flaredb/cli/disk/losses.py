@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flaredb.cli.disk.contents import DATABASE, Contents, Loss, losses_of_region
-from flaredb.client.tables.stored import Layout, span
+from flaredb.client.tables.stored import Layout, prefix_range
 from flaredb.client.tables.untyped import place_of
 from flaredb.engine.rocks_salvage import SalvageReader
 from flaredb.model.commands import CLIENT_CFS
@@ -37,8 +37,8 @@ class Salvaged:
         table, is_in_run = None, False
         for found in self._contents.transactional(b"", None):
             key = found.key
-            if (table is None or not key.startswith(table.stem)) and (table := place_of(key)[0]):
-                self._tables[table.stem] = table
+            if (table is None or not key.startswith(table.table_prefix)) and (table := place_of(key)[0]):
+                self._tables[table.table_prefix] = table
             if found.doubt == LOST:
                 start = self._lost.pop().start if is_in_run else key
                 self._lost.append(Loss(DATABASE, start, key + b"\0", "values are missing"))
@@ -67,9 +67,9 @@ class Salvaged:
         """The tables with keys in a range, as far as any of their keys is still known."""
         if loss.data != DATABASE:
             return []
-        at_ends = {table.stem: table for key in (loss.start, loss.end) if (table := place_of(key)[0])}
+        at_ends = {table.table_prefix: table for key in (loss.start, loss.end) if (table := place_of(key)[0])}
         tables = sorted((self._tables | at_ends).items())
-        return [_name(table) for stem, table in tables if ranges_overlap(*span(stem), loss.start, loss.end)]
+        return [_name(table) for prefix, table in tables if ranges_overlap(*prefix_range(prefix), loss.start, loss.end)]
 
     def _of_regions(self) -> Iterator[Loss]:
         contents = self._contents

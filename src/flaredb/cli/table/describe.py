@@ -17,7 +17,7 @@ from flaredb.cli.terminal import echo, visible
 from flaredb.client.core.errors import TableError
 from flaredb.client.tables import aio_check
 from flaredb.client.tables.aio_jobs import LONG_CALL_S, Jobs
-from flaredb.client.tables.stored import Field, described, span, version_of
+from flaredb.client.tables.stored import Field, described, prefix_range, version_of
 from flaredb.client.tables.untyped import fields_of, text_of
 from flaredb.model.notation import shown_key
 from flaredb.status.words import count
@@ -69,9 +69,9 @@ async def show(call: Call, name: str, view: bytes | None) -> None:
         table = await opened(call, moment, view, name)
         versions: Counter[int] = Counter()
         if table.stored.version == 1:
-            versions[1] = await moment.count(*span(table.layout.rows))
+            versions[1] = await moment.count(*prefix_range(table.layout.rows))
         else:
-            async for _, data in moment.scan(*span(table.layout.rows)):
+            async for _, data in moment.scan(*prefix_range(table.layout.rows)):
                 versions[version_of(data)] += 1
     rows, old = versions.total(), {each: versions[each] for each in sorted(versions) if each < table.stored.version}
     stored, fields = table.stored, list(fields_of(table.stored).values())

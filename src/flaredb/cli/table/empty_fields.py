@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from flaredb.cli.files.names import columns_named
 from flaredb.cli.table.cells import JSON
 from flaredb.client.core.errors import CodecError, TableError
-from flaredb.client.tables.stored import Definition, Field, Layout, span
+from flaredb.client.tables.stored import Definition, Field, Layout, prefix_range
 from flaredb.client.tables.untyped import StoredTable
 
 Retyped = dict[str, tuple[Field, Field]]
@@ -31,7 +31,7 @@ async def retyped_fields(moment: Any, table: StoredTable, columns: Mapping[str, 
     if not found:
         return found
     has_rows = False
-    async for _, data in moment.scan(*span(table.layout.rows)):
+    async for _, data in moment.scan(*prefix_range(table.layout.rows)):
         with suppress(CodecError):
             has_rows, row = True, table.decode(None, data)[1]
             if not (found := {name: pair for name, pair in found.items() if row.get(name) is None}):

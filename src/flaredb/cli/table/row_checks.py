@@ -15,7 +15,7 @@ from flaredb.cli.table.cells import JSON, other_zone
 from flaredb.cli.table.spelling import Spelling
 from flaredb.client.core.errors import CodecError
 from flaredb.client.tables.fields import texts_in, zones_in
-from flaredb.client.tables.stored import Column, Field, Row, span, zone_of
+from flaredb.client.tables.stored import Column, Field, Row, prefix_range, zone_of
 from flaredb.client.tables.untyped import StoredTable, fields_of
 
 SAMPLE_ROWS = 100
@@ -104,7 +104,7 @@ class RowChecks:
     async def _sample(self, field: Field | Column) -> set[str]:
         table, found, count = self._table, set[str](), 0
         async with self._call.database.snapshot(timeout=self._call.timeout_s) as moment:
-            async for _, data in moment.scan(*span(table.layout.rows)):
+            async for _, data in moment.scan(*prefix_range(table.layout.rows)):
                 with suppress(CodecError):
                     version, row = table.decode(None, data)
                     if version == table.stored.version:

@@ -24,7 +24,7 @@ from flaredb.client.core.errors import CodecError, TableError
 from flaredb.client.tables.aio_jobs import Jobs
 from flaredb.client.tables.pipeline import Batch
 from flaredb.client.tables.records import suggestion
-from flaredb.client.tables.stored import Layout, span
+from flaredb.client.tables.stored import Layout, prefix_range
 from flaredb.client.tables.untyped import StoredRows, StoredTable, fields_of
 from flaredb.status.words import count
 from flaredb.tuples import pack
@@ -106,7 +106,7 @@ async def delete(call: Call, name: str, key: tuple[str, ...], view: bytes | None
         try:
             await rows.read([packed])
         except CodecError:  # it is no JSON, so only its entries tell which they are
-            entries = txn.unchecked.scan(*span(table.layout.below("index")))
+            entries = txn.unchecked.scan(*prefix_range(table.layout.below("index")))
             await txn.delete_many([table.layout.rows + packed, *[each async for each, row in entries if row == packed]])
             return True
         rows.changes[packed].new = None
@@ -135,13 +135,13 @@ async def drop(call: Call, name: str, yes: bool, view: bytes | None) -> None:
         except TableError:  # one with a damaged definition can still be dropped
             if await moment.get(layout.definition) is None:
                 raise
-        what = f"table {name!r} with {count(await moment.count(*span(layout.rows)), 'row')}"
+        what = f"table {name!r} with {count(await moment.count(*prefix_range(layout.rows)), 'row')}"
     if not yes:
         if not sys.stdin.isatty():
             raise click.UsageError(f"this drops {what}: confirm it with --yes")
         click.confirm(f"Drop {what}?", abort=True, err=True)
     if table is None:
-        await call.database.delete_range(*span(layout.stem), timeout=call.timeout_s)
+        await call.database.delete_range(*prefix_range(layout.table_prefix), timeout=call.timeout_s)
     else:
         table.definition(await call.database.get(layout.definition, timeout=call.timeout_s))
         await Jobs(call.database, table).drop(call.timeout_s)

@@ -14,7 +14,7 @@ from flaredb.client.interface.aio_transactions import Transaction
 from flaredb.client.tables.contract import unenforced
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.fields import zones_in
-from flaredb.client.tables.stored import Column, Definition, Field, Row, StoredIndex, span
+from flaredb.client.tables.stored import Column, Definition, Field, Row, StoredIndex, prefix_range
 from flaredb.errors import CodecError, IndexNotReadyError
 
 COMPARED_ROWS_MAX = 10_000
@@ -132,12 +132,14 @@ class Admission:
 
     def _require_none(self, matches: Callable[[Row], bool]) -> None:
         """Let the commit fail if another writer has made such a row by then."""
-        self._txn.join().require_none(*span(self._layout.rows), lambda data: matches(self._upgraded(data)))
+        self._txn.join().require_none(*prefix_range(self._layout.rows), lambda data: matches(self._upgraded(data)))
 
     async def _other_rows(self) -> AsyncIterator[tuple[bytes, Row]]:
-        stem = self._layout.rows
-        async for name, data in self._txn.unchecked.scan(*span(stem), limit=COMPARED_ROWS_MAX + len(self._changes)):
-            if (key := name[len(stem) :]) not in self._changes:
+        prefix = self._layout.rows
+        async for name, data in self._txn.unchecked.scan(
+            *prefix_range(prefix), limit=COMPARED_ROWS_MAX + len(self._changes)
+        ):
+            if (key := name[len(prefix) :]) not in self._changes:
                 yield key, self._upgraded(data)
 
     def _upgraded(self, data: bytes) -> Row:

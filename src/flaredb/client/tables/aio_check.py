@@ -15,7 +15,7 @@ from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.declaration import Declaration
 from flaredb.client.tables.results import TableCheck
 from flaredb.client.tables.row_check import PROBLEMS_MAX, RowCheck
-from flaredb.client.tables.stored import Definition, Job, Layout, shown_key, span
+from flaredb.client.tables.stored import Definition, Job, Layout, prefix_range, shown_key
 from flaredb.errors import CodecError, TableError
 from flaredb.tuples import unpack
 
@@ -49,7 +49,7 @@ async def check_table(
         unfinished = [
             f"{kind} {unpack(name[len(layout.below(kind)) :])[0]!r}: {job.rows:,} rows are done"
             for kind in ("build", "rewrite")
-            async for name, value in moment.scan(*span(layout.below(kind)))
+            async for name, value in moment.scan(*prefix_range(layout.below(kind)))
             if not (job := msgspec.json.decode(value, type=Job)).is_done
         ]
         newest = max(comparison.definition.version, declared.versions.current if declared else 1)
@@ -81,7 +81,7 @@ class _Comparison:
     async def entries(self) -> AsyncIterator[tuple[str, Entry, int]]:
         """Iterate over (index, entry, 1) for each entry that a row needs, and then with -1 for each that exists."""
         layout = self._layout
-        async for name, data, expires_at in self._moment.scan_with_expiry(*span(layout.rows)):
+        async for name, data, expires_at in self._moment.scan_with_expiry(*prefix_range(layout.rows)):
             self.rows += 1
             key = name[len(layout.rows) :]
             try:
@@ -97,7 +97,7 @@ class _Comparison:
             except CodecError as error:
                 self.problems += [str(error)] * (len(self.problems) < PROBLEMS_MAX)
         for index in self._indexes.values():
-            async for found in self._moment.scan_with_expiry(*span(layout.entries_of(index))):
+            async for found in self._moment.scan_with_expiry(*prefix_range(layout.entries_of(index))):
                 self.counts[index.name] += 1
                 yield index.name, found, -1
 

@@ -12,8 +12,8 @@ from flaredb.client.tables.stored import (
     Layout,
     StoredIndex,
     StoredUpgrade,
+    prefix_range,
     shown_key,
-    span,
     version_of,
 )
 from flaredb.errors import ConflictError, TableError
@@ -48,12 +48,12 @@ async def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
         raise TableError(f"table {layout.name!r} has version {stored.version}, so it cannot go back to {version}")
     if stored.version == version:
         return False
-    async for name, row in txn.unchecked.scan(*span(layout.rows)):
+    async for name, row in txn.unchecked.scan(*prefix_range(layout.rows)):
         is_empty = False
         if version_of(row) > version:
             raise saved_too_late(layout, version, name[len(layout.rows) :], row)
     # A checked scan would conflict with each row that expires.
-    txn.join().require_none(*span(layout.rows), lambda row: is_empty or version_of(row) > version)
+    txn.join().require_none(*prefix_range(layout.rows), lambda row: is_empty or version_of(row) > version)
     if saved is not None and (earlier := layout.parse(saved)).id == stored.id:
         indexes = [_restored(index, stored, txn.start_ts, is_empty) for index in earlier.indexes]
     else:  # A complete index holds for this version too, unless a later upgrade may have changed its fields.
@@ -64,9 +64,9 @@ async def lower_version(layout: Layout, version: int, txn: Transaction) -> bool:
     await store_definition(txn, layout, stored, replace(earlier, indexes=tuple(indexes)))
     await txn.delete_many(layout.below("earlier", number) for number in range(version, stored.version))
     if version == 1:  # programs before 0.12 delete a row without its original
-        await txn.delete_range(*span(layout.originals))
-    jobs = txn.scan(*span(layout.below("rewrite")), keys_only=True)
-    await txn.delete_many([job async for job in jobs if unpack(job[len(layout.stem) :])[2:] > (version,)])
+        await txn.delete_range(*prefix_range(layout.originals))
+    jobs = txn.scan(*prefix_range(layout.below("rewrite")), keys_only=True)
+    await txn.delete_many([job async for job in jobs if unpack(job[len(layout.table_prefix) :])[2:] > (version,)])
     return True
 
 

@@ -15,7 +15,7 @@ from flaredb.client.tables.aio_rows import Rows
 from flaredb.client.tables.aio_source import Source
 from flaredb.client.tables.bounds import Bounds, Selection, whole_bound
 from flaredb.client.tables.declaration import as_tuple
-from flaredb.client.tables.stored import span
+from flaredb.client.tables.stored import prefix_range
 from flaredb.client.views.coding import check_deleted_tuples
 from flaredb.errors import ClientError, ClosedError, TableError, TransactionTooLargeError
 from flaredb.txn.clauses import WRITTEN_ROWS_MAX
@@ -61,8 +61,8 @@ class RangeDeletes(Query[R]):
             raise ValueError(
                 f"table {self._declared.layout.name!r}: delete_range needs a range or else everything=True"
             )
-        stem = self._declared.layout.rows  # any row may be about to enter the range of an index
-        rows = (stem + wanted.low, stem + wanted.high) if self._index is None else span(stem)
+        key_prefix = self._declared.layout.rows  # any row may be about to enter the range of an index
+        rows = (key_prefix + wanted.low, key_prefix + wanted.high) if self._index is None else prefix_range(key_prefix)
 
         async def follow_abandoned(txn: Transaction) -> None:
             await txn._run(txn._operations.follow_abandoned((), [rows]))
@@ -95,9 +95,9 @@ class RangeDeletes(Query[R]):
 
     async def _empty(self, txn: Transaction, deletion: Deletion) -> None:
         layout = self._declared.layout
-        deletion.rows = await txn.count(*span(layout.rows))
-        for stem in (layout.rows, layout.below("index"), layout.originals) if deletion.rows else (layout.originals,):
-            await txn.delete_range(*span(stem))
+        deletion.rows = await txn.count(*prefix_range(layout.rows))
+        for prefix in (layout.rows, layout.below("index"), layout.originals) if deletion.rows else (layout.originals,):
+            await txn.delete_range(*prefix_range(prefix))
 
     async def _delete_in_batches(
         self, query: Selection, follow_abandoned: Callable[[Transaction], Awaitable[None]], timeout: Timeout
@@ -144,12 +144,12 @@ class RangeDeletes(Query[R]):
     async def _keys(self, reader: Reader, query: Selection, timeout: Timeout, count: int) -> AsyncIterator[list[bytes]]:
         """Iterate over lists of the primary keys in a range."""
         index = await self._open(reader, query, timeout)
-        stem = self._declared.layout.stem_of(index)
+        prefix = self._declared.layout.prefix_of(index)
         keys = []
-        for _, low, high in query.ranges(stem):
+        for _, low, high in query.ranges(prefix):
             found: Any = reader.scan(low, high, keys_only=index is None, timeout=timeout)  # type: ignore[call-overload]
             async for each in found:
-                keys.append(each[len(stem) :] if index is None else each[1])
+                keys.append(each[len(prefix) :] if index is None else each[1])
                 if len(keys) == count:
                     yield keys
                     keys = []

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from flaredb.client.interface import Timeout, prefix_end
 from flaredb.client.tables.aio_source import Source
-from flaredb.client.tables.stored import Layout, span
+from flaredb.client.tables.stored import Layout, prefix_range
 from flaredb.model.keys import shared_bytes
 from flaredb.tuples import pack, unpack
 
@@ -26,13 +26,13 @@ SEARCHED_KEYS = 100_000
 
 async def table_names(db: Source, prefix: bytes, timeout: Timeout) -> list[str]:
     """See Database.tables. It reads one key of each table, and its definition."""
-    stem = prefix + pack(("table",))
+    key_prefix = prefix + pack(("table",))
     names: list[str] = []
-    start, end = stem + b"\x02", stem + b"\x03"
+    start, end = key_prefix + b"\x02", key_prefix + b"\x03"
     async with db.snapshot(timeout=timeout) as moment:
-        while found := [key[len(stem) :] async for key in moment.scan(start, end, keys_only=True, limit=1)]:
+        while found := [key[len(key_prefix) :] async for key in moment.scan(start, end, keys_only=True, limit=1)]:
             match = _NAME.match(found[0])
-            start = stem + (match[0] + b"\xff" if match else found[0] + b"\x00")
+            start = key_prefix + (match[0] + b"\xff" if match else found[0] + b"\x00")
             try:
                 names += unpack(match[0]) if match else ()
             except ValueError:  # a key of the application's own
@@ -56,7 +56,7 @@ async def find_tables(db: Source, prefix: bytes, timeout: Timeout, skipped: list
             for key in keys:
                 if key >= start and (layout := _defined_by(key)):
                     found.append(layout)
-                    start = span(layout.stem)[1]
+                    start = prefix_range(layout.table_prefix)[1]
             if len(keys) < limit:
                 break
             start = max(start, keys[-1] + b"\x00")
@@ -82,5 +82,7 @@ def _defined_by(key: bytes) -> Layout | None:
 
 def _behind(folder: bytes, last: bytes) -> bytes:
     """Where a search goes on: at the tables of a view that has the key ``last``, or else behind the folder."""
-    stems = [stem for size in range(len(last)) if (stem := last[:size] + _TABLE) > last and stem.startswith(folder)]
-    return min(stems, default=prefix_end(folder))
+    prefixes = [
+        prefix for size in range(len(last)) if (prefix := last[:size] + _TABLE) > last and prefix.startswith(folder)
+    ]
+    return min(prefixes, default=prefix_end(folder))

@@ -25,9 +25,9 @@ def packed_column(column: Column, values: list[Any]) -> Iterable[bytes]:
     return map(dict(zip(distinct, map(pack_part, distinct), strict=True)).__getitem__, values)
 
 
-def entries_of_all(index: StoredIndex, stem: bytes, keys: Iterable[bytes], columns: list[list[Any]]) -> list[bytes]:
+def entries_of_all(index: StoredIndex, prefix: bytes, keys: Iterable[bytes], columns: list[list[Any]]) -> list[bytes]:
     """The entry of each row. ``columns``: their values. Errors: TypeError, ValueError, also for an unusual entry."""
-    made: Iterable[bytes] = repeat(stem)
+    made: Iterable[bytes] = repeat(prefix)
     for column, values in zip(index.columns, columns, strict=True):
         if column.each or column.path or (index.unique and None in values):
             raise ValueError("see Layout.entries")
@@ -35,14 +35,14 @@ def entries_of_all(index: StoredIndex, stem: bytes, keys: Iterable[bytes], colum
     return list(made if index.unique else map(add, made, keys, strict=False))
 
 
-def have_entries(index: StoredIndex, stem: bytes, entries: list[tuple[bytes, bytes]], rows: list[Any]) -> bool:
+def have_entries(index: StoredIndex, prefix: bytes, entries: list[tuple[bytes, bytes]], rows: list[Any]) -> bool:
     """True if each stored row has its entry, and no other in the index. False says nothing: see Layout.entries."""
     try:
         kind, decode, getters = _decoder(tuple([column.name for column in index.columns]))
         fields = list(map(decode, rows))
         if set(map(type, fields)) != {kind}:
             fields = [each if type(each) is kind else each[1] for each in fields]
-        made = entries_of_all(index, stem, map(itemgetter(1), entries), [list(map(each, fields)) for each in getters])
+        made = entries_of_all(index, prefix, map(itemgetter(1), entries), [list(map(each, fields)) for each in getters])
         return made == list(map(itemgetter(0), entries))
     except TypeError, ValueError:
         return False
@@ -58,7 +58,7 @@ def entries_of(layout: Layout, index: StoredIndex, key: bytes, data: bytes) -> l
 
 def are_matches(layout: Layout, index: StoredIndex, entries: list[tuple[bytes, bytes]], rows: list[bytes]) -> bool:
     """Whether each stored row matches the entry that has led to it."""
-    return have_entries(index, layout.stem_of(index), entries, rows) or all(
+    return have_entries(index, layout.prefix_of(index), entries, rows) or all(
         (own := entries_of(layout, index, key, row)) is None or entry in own
         for (entry, key), row in zip(entries, rows, strict=True)
     )

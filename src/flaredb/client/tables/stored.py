@@ -413,7 +413,7 @@ class Layout:
             raise ValueError(f"the name of a table must be text that is not empty, not {name!r}")
         self.name = name
         self.prefix = prefix
-        self.stem = prefix + pack(("table", name))
+        self.table_prefix = prefix + pack(("table", name))
         self.definition = self.below("definition")
         self.rows = self.below("row")
         self.rows_end = self.rows + b"\xff"
@@ -423,7 +423,7 @@ class Layout:
 
     def below(self, *parts: Any) -> bytes:
         """The stored key that has these parts after the table's name."""
-        return self.stem + pack(parts)
+        return self.table_prefix + pack(parts)
 
     def original(self, key: bytes, version: int) -> bytes:
         """Where a build keeps a row that it saves with this version."""
@@ -435,9 +435,9 @@ class Layout:
 
     def entries_of(self, index: StoredIndex) -> bytes:
         """What the entries of an index begin with."""
-        return _index_stem(self.stem, index.name, index.version)
+        return _index_prefix(self.table_prefix, index.name, index.version)
 
-    def stem_of(self, index: StoredIndex | None) -> bytes:
+    def prefix_of(self, index: StoredIndex | None) -> bytes:
         """What the keys of a query begin with: the entries of an index, or else the rows."""
         return self.rows if index is None else self.entries_of(index)
 
@@ -469,7 +469,7 @@ class Layout:
     def entries(self, index: StoredIndex, key: bytes, row: Row, room: Room | None = None) -> list[bytes]:
         """The stored keys of a row's entries; their value is ``key``. Errors: CodecError; those of ``room``."""
         try:
-            entry, is_unique = _index_stem(self.stem, index.name, index.version), index.unique
+            entry, is_unique = _index_prefix(self.table_prefix, index.name, index.version), index.unique
             for column in index.columns:
                 if column.each:
                     return self._entries_of_items(index, key, row, entry, room)
@@ -554,9 +554,9 @@ def zone_of(text: str) -> str:
     return "aware" if text.endswith(("Z", "z")) or "+" in text or text.count("-") > 2 else "naive"
 
 
-def span(stem: bytes) -> tuple[bytes, bytes]:
+def prefix_range(prefix: bytes) -> tuple[bytes, bytes]:
     """Start and end of the keys that begin with the parts of a packed tuple."""
-    return stem, stem + b"\xff"
+    return prefix, prefix + b"\xff"
 
 
 def key_of(columns: tuple[Column, ...], row: Row) -> bytes:
@@ -570,8 +570,8 @@ def described(columns: tuple[Column, ...]) -> str:
 
 
 @lru_cache(maxsize=1024)
-def _index_stem(table_stem: bytes, name: str, version: int) -> bytes:
-    return table_stem + pack(("index", name, version))
+def _index_prefix(table_prefix: bytes, name: str, version: int) -> bytes:
+    return table_prefix + pack(("index", name, version))
 
 
 @lru_cache(maxsize=256)

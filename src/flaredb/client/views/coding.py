@@ -75,8 +75,8 @@ class Coding(Generic[K, V]):
         """The coding of a view inside this one. Errors: TypeError, ValueError."""
         if isinstance(prefix, tuple):
             raise TypeError("the prefix of a view or recipe must be text or bytes, also where keys are tuples")
-        stem = prefix.encode() if isinstance(prefix, str) else as_bytes(prefix, "the prefix")
-        return Coding(self.codec if codec is None else codec_of(codec), self.prefix + stem)
+        key_prefix = prefix.encode() if isinstance(prefix, str) else as_bytes(prefix, "the prefix")
+        return Coding(self.codec if codec is None else codec_of(codec), self.prefix + key_prefix)
 
     @property
     def has_tuple_keys(self) -> bool:
@@ -158,8 +158,8 @@ class Coding(Generic[K, V]):
 
     def range(self, start: K | None, end: K | None, prefix: K | None) -> tuple[bytes, bytes | None]:
         """Start and end of the stored keys; they never leave the view. Errors: ValueError."""
-        low, high, stem = self.bounds(start, end, prefix)
-        first = self.prefix + (stem or b"")
+        low, high, key_prefix = self.bounds(start, end, prefix)
+        first = self.prefix + (key_prefix or b"")
         # The NUL that ends a part of a tuple is one inside the part if 0xff follows. No part begins with 0xff.
         is_part = self.has_tuple_keys and first.endswith(b"\x00")
         bounds = self.prefix + (low or b""), self.prefix + high if high else b""

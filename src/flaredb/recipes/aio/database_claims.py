@@ -91,13 +91,13 @@ class _Poll(NamedTuple):
 
 
 def _ends_of_keys(
-    txn: TxnOperations, stem: bytes, low: bytes, high: bytes | None, limit: int, reverse: bool = False
+    txn: TxnOperations, prefix: bytes, low: bytes, high: bytes | None, limit: int, reverse: bool = False
 ) -> Plan[list[bytes]]:
-    """What follows ``stem`` in the first keys from ``low`` up to ``high``."""
-    end, found = prefix_end(stem) if high is None else stem + high, list[bytes]()
-    cursor = txn.cursor(ScanSpec(stem + low, end, limit=limit, reverse=reverse, projection=KEYS_ONLY))
-    while stem + low < end and not cursor.finished:
-        found += [key.removeprefix(stem) for key, _ in (yield from txn.page(cursor))]
+    """What follows ``prefix`` in the first keys from ``low`` up to ``high``."""
+    end, found = prefix_end(prefix) if high is None else prefix + high, list[bytes]()
+    cursor = txn.cursor(ScanSpec(prefix + low, end, limit=limit, reverse=reverse, projection=KEYS_ONLY))
+    while prefix + low < end and not cursor.finished:
+        found += [key.removeprefix(prefix) for key, _ in (yield from txn.page(cursor))]
     return found
 
 

@@ -61,9 +61,9 @@ def read_and_add(record: Observed, rng: Random) -> Callable[[TxnOperations], Pla
 def _read(txn: TxnOperations, record: Observed, key: bytes, rng: Random) -> Plan[None]:
     own = 4 ** (record.number % TRANSACTIONS_OF_A_GROUP)
     if rng.random() < 0.4:
-        stem = key[:-1]
-        found = yield from _scan(txn, stem)
-        keys = [stem + b"%d" % number for number in range(COUNTERS_OF_A_PREFIX)]
+        prefix = key[:-1]
+        found = yield from _scan(txn, prefix)
+        keys = [prefix + b"%d" % number for number in range(COUNTERS_OF_A_PREFIX)]
     else:
         found = {key: (yield from rng.choice((txn.get, txn.get, txn.get_for_update))(key)) or b"0"}
         keys = [key]

@@ -118,18 +118,18 @@ class DatabaseClients:
 
     def _call(self, core: TxnCore, record: Observed) -> Plan[None]:
         rng, mark = self._rng, b"%d," % record.number
-        stems = [b"%b%04d/" % (prefix, record.number // TRANSACTIONS_OF_A_GROUP) for prefix in PREFIXES]
+        prefixes = [b"%b%04d/" % (prefix, record.number // TRANSACTIONS_OF_A_GROUP) for prefix in PREFIXES]
         if record.number // TRANSACTIONS_OF_A_GROUP % 3 == 1:  # in one region, where the leader checks the reads
-            stems.pop()
-        keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
+            prefixes.pop()
+        keys = [key_prefix + b"%d" % number for key_prefix in prefixes for number in range(KEYS_OF_A_PREFIX)]
         dice, key = rng.random(), rng.choice(keys)
         if record.number // TRANSACTIONS_OF_A_GROUP % 5 == 2:  # a hot key
             yield from self._change_one(core, record, keys[0])
         elif rng.random() < COUNTING:
             txn = TxnOperations(core, rng.random() < 0.25, None, is_serializable=True)
-            yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, stems, keys))
+            yield from counters.count(txn, record, rng, lambda: self._beside_adds(txn, record, prefixes, keys))
         elif dice < 0.2:
-            yield from self._read_newest(single_calls.SingleCalls(core), record, rng.choice(stems), keys)
+            yield from self._read_newest(single_calls.SingleCalls(core), record, rng.choice(prefixes), keys)
         elif dice < 0.3:
             yield from self._change_one(core, record, key)
         elif dice < 0.35:
@@ -146,7 +146,7 @@ class DatabaseClients:
             yield from run_transaction(core, work, rng.random() < 0.25, is_serializable=False)
         else:
             record.appends = rng.sample(keys, rng.choice((0, 1, 1, 1, 2)))
-            work = partial(self._read_and_append, record=record, stems=stems, keys=keys)
+            work = partial(self._read_and_append, record=record, prefixes=prefixes, keys=keys)
             if rng.random() < 0.4:
                 yield from run_transaction(core, work, rng.random() < 0.25, is_serializable=True)
                 return
@@ -163,7 +163,7 @@ class DatabaseClients:
         return record
 
     def _read_newest(
-        self, calls: single_calls.SingleCalls, record: Observed, stem: bytes, keys: list[bytes]
+        self, calls: single_calls.SingleCalls, record: Observed, prefix: bytes, keys: list[bytes]
     ) -> Plan[None]:
         """A get, a batch or a page without a timestamp."""
         rng, dice = self._rng, self._rng.random()
@@ -172,7 +172,7 @@ class DatabaseClients:
         elif dice < 0.6:
             record.reads += zip(keys, map(_writers, (yield from calls.get_many(keys, None, None))), strict=True)
         else:
-            low, high, limit, reverse = stem, prefix_end(stem), rng.choice((2, 100, 100)), rng.random() < 0.3
+            low, high, limit, reverse = prefix, prefix_end(prefix), rng.choice((2, 100, 100)), rng.random() < 0.3
             spec = ScanSpec(low, high, limit=limit, reverse=reverse)
             if (page := (yield from calls.first_rows(spec, b"", None))) is not None:
                 rows = {key: _writers(cast(bytes, value)) for key, value in page.pairs}
@@ -193,22 +193,24 @@ class DatabaseClients:
         record.appends, record.reads = [key] * swap.swapped, [(key, _writers(swap.previous))]
 
     def _read_and_append(
-        self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]
+        self, txn: TxnOperations, record: Observed, prefixes: list[bytes], keys: list[bytes]
     ) -> Plan[None]:
         """Only the reads of the last run count. Every run appends to the same keys, so a second commit would show."""
         record.reads, record.scans = [], []
         if not txn.txn.start_ts and self._rng.random() < 0.2:  # retry locks have taken the snapshot earlier
-            yield from self._read_unchecked(txn, stems, keys)
+            yield from self._read_unchecked(txn, prefixes, keys)
         for _ in range(self._rng.randint(1, 2)):
-            yield from self._read(txn, record, stems, keys)
+            yield from self._read(txn, record, prefixes, keys)
         for key in record.appends:
             yield from txn.change(Action.APPEND, key, b"%d," % record.number)
 
-    def _beside_adds(self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
+    def _beside_adds(
+        self, txn: TxnOperations, record: Observed, prefixes: list[bytes], keys: list[bytes]
+    ) -> Plan[None]:
         """What else a transaction that counts does: perhaps a read, and perhaps a put or an append."""
         rng, mark = self._rng, b"%d," % record.number
         if rng.random() < 0.3:
-            yield from self._read(txn, record, stems, keys)
+            yield from self._read(txn, record, prefixes, keys)
         dice, key = rng.random(), rng.choice(keys)
         if dice < 0.2:
             record.appends = [key + b"/" + mark]
@@ -217,11 +219,11 @@ class DatabaseClients:
             record.appends = [key]
             yield from txn.change(Action.APPEND, key, mark)
 
-    def _read_unchecked(self, txn: TxnOperations, stems: list[bytes], keys: list[bytes]) -> Plan[None]:
+    def _read_unchecked(self, txn: TxnOperations, prefixes: list[bytes], keys: list[bytes]) -> Plan[None]:
         """A transaction's first reads, exempt from its check. They count as a transaction of their own."""
         record = self._observe()
         for _ in range(2):
-            yield from self._read(txn.unchecked(), record, stems, keys, may_lock=False)
+            yield from self._read(txn.unchecked(), record, prefixes, keys, may_lock=False)
         record.returned, record.outcome = self._world.next_order(), Outcome.DONE
 
     def _outlast_locks(self, core: TxnCore, record: Observed, keys: list[bytes]) -> Plan[None]:
@@ -241,7 +243,7 @@ class DatabaseClients:
             raise
 
     def _read(
-        self, txn: TxnOperations, record: Observed, stems: list[bytes], keys: list[bytes], may_lock: bool = True
+        self, txn: TxnOperations, record: Observed, prefixes: list[bytes], keys: list[bytes], may_lock: bool = True
     ) -> Plan[None]:
         rng = self._rng
         dice, chosen = rng.random(), rng.sample(keys, 2)
@@ -253,7 +255,7 @@ class DatabaseClients:
         elif dice < 0.6:
             record.reads += zip(chosen, map(_writers, (yield from txn.get_many(chosen))), strict=True)
         else:
-            low, reverse, limit = rng.choice(stems), rng.random() < 0.3, rng.choice((None, None, 1, 2))
+            low, reverse, limit = rng.choice(prefixes), rng.random() < 0.3, rng.choice((None, None, 1, 2))
             high = prefix_end(low)
             if dice > 0.85:
                 value = yield from txn.get_before_scan(chosen[0], ScanSpec(low, high, limit=limit, reverse=reverse))

@@ -120,8 +120,8 @@ class Definitions:
                     yield from txn.get(ROWS)
             joined.require_value(DEFINITION, definition, is_stable=True)
             joined.require_value(b"%b%d" % (ROWS, row), None)
-            stems = (ROWS, ENTRIES)[: rng.randint(1 + self._reads_more, 2)]
-            yield from txn.put_many({b"%b%d" % (stem, row): b"" for stem in stems})
+            prefixes = (ROWS, ENTRIES)[: rng.randint(1 + self._reads_more, 2)]
+            yield from txn.put_many({b"%b%d" % (prefix, row): b"" for prefix in prefixes})
             if rng.random() < 0.01:
                 yield Wait(rng.randrange(1, SLOW_MS_MAX))
             yield from txn.commit()

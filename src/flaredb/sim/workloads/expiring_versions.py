@@ -129,13 +129,13 @@ class ExpiringVersions:
         if dies:
             self._world.after(SECOND // 2, bury)
         self._calls += 1
-        stems = [b"%b%04d/" % (prefix, self._calls // CALLS_OF_A_GROUP) for prefix in PREFIXES]
-        keys = [stem + b"%d" % number for stem in stems for number in range(KEYS_OF_A_PREFIX)]
+        prefixes = [b"%b%04d/" % (prefix, self._calls // CALLS_OF_A_GROUP) for prefix in PREFIXES]
+        keys = [key_prefix + b"%d" % number for key_prefix in prefixes for number in range(KEYS_OF_A_PREFIX)]
         dice = self._rng.random()
         if dice < 0.3:
             plan = self._read_newest(core, self._rng.choice(keys))
         elif dice < 0.55:
-            plan = self._scan(core, self._rng.choice(stems), keys)
+            plan = self._scan(core, self._rng.choice(prefixes), keys)
         else:
             plan = self._write(core, self._rng.sample(keys, self._rng.randint(1, 2)), self._calls)
         driver.start(plan, ended)
@@ -150,9 +150,9 @@ class ExpiringVersions:
         if not self._cluster.options.faults.pd_copy_ms:  # a recovery skips an hour, which no store foresees
             self.seen.append(Seen(key, value, view.expiries.get(key, 0), first_ts, last_ts, invoked))
 
-    def _scan(self, core: TxnCore, stem: bytes, keys: list[bytes]) -> Plan[None]:
+    def _scan(self, core: TxnCore, prefix: bytes, keys: list[bytes]) -> Plan[None]:
         snapshot = TxnOperations(core, False, None)
-        cursor = snapshot.cursor(ScanSpec(stem, prefix_end(stem), reverse=self._rng.random() < 0.3))
+        cursor = snapshot.cursor(ScanSpec(prefix, prefix_end(prefix), reverse=self._rng.random() < 0.3))
         found: dict[bytes, tuple[bytes | None, int]] = {}
         try:
             while page := (yield from snapshot.page_with_expiry(cursor)):
@@ -162,7 +162,7 @@ class ExpiringVersions:
             snapshot.abandon()
         ts = snapshot.txn.start_ts
         for key in keys:
-            if key.startswith(stem):
+            if key.startswith(prefix):
                 value, expires_ms = found.get(key, (None, 0))
                 self.seen.append(Seen(key, value, expires_ms, ts, ts))
 

@@ -86,8 +86,8 @@ def find_cuts(region: Region, samples: Sequence[Sample]) -> tuple[tuple[Cut, ...
 def _is_passing(gap: _Gap, keys: list[bytes], times: dict[bytes, list[int]]) -> bool:
     """True if the keys around the gap ascend or descend with time, and the gap lies in the same number as they do."""
     at, shared = bisect_left(keys, gap.keys[1]), shared_bytes(*gap.keys)
-    stem = _DIGITS.sub(b"", gap.keys[0][:shared], count=1)
-    near = [key for key in keys[max(at - NEAR_KEYS, 0) : at + NEAR_KEYS] if key.startswith(stem)]
+    prefix = _DIGITS.sub(b"", gap.keys[0][:shared], count=1)
+    near = [key for key in keys[max(at - NEAR_KEYS, 0) : at + NEAR_KEYS] if key.startswith(prefix)]
     count, total = max(len(near) // RUN_KEYS, 1), 0.0
     for run in (near[len(near) * each // count : len(near) * (each + 1) // count] for each in range(count)):
         means = [fmean(times[key]) for key in run]
@@ -95,7 +95,7 @@ def _is_passing(gap: _Gap, keys: list[bytes], times: dict[bytes, list[int]]) -> 
             total += correlation(range(len(run)), means)
     if abs(total) / count < MOVING_CORRELATION:
         return False
-    by_time = sorted((key for key in keys if key.startswith(stem)), key=lambda key: times[key][0])
+    by_time = sorted((key for key in keys if key.startswith(prefix)), key=lambda key: times[key][0])
     edges = list(accumulate(by_time, max if total > 0 else min))
     return len(set(edges[len(edges) // 4 :])) > ADVANCES_MIN
 

@@ -82,8 +82,8 @@ def _short_end(end: bytes) -> bytes:
     """An end that is not below this one, and not long."""
     if len(end) <= BOUND_BYTES_MAX:
         return end
-    stem = end[:BOUND_BYTES_MAX].rstrip(b"\xff")
-    return stem and stem[:-1] + bytes([stem[-1] + 1])
+    prefix = end[:BOUND_BYTES_MAX].rstrip(b"\xff")
+    return prefix and prefix[:-1] + bytes([prefix[-1] + 1])
 
 
 def covering(keys: Iterable[bytes]) -> list[tuple[bytes, bytes]]:

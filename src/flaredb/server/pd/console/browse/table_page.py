@@ -10,7 +10,7 @@ import msgspec
 
 from flaredb.client.core.errors import CodecError, RequestRefusedError, TableError
 from flaredb.client.database.aio_database import Database
-from flaredb.client.tables.stored import JSON, TYPES, Column, Definition, Layout, span
+from flaredb.client.tables.stored import JSON, TYPES, Column, Definition, Layout, prefix_range
 from flaredb.client.tables.untyped import column_names, place_of, scalar_of, text_of
 from flaredb.model.notation import shown_key
 from flaredb.server.pd.console.browse.values import cell
@@ -44,17 +44,17 @@ class TablePage:
 
         The last value may be the beginning of a text, unless it is in quotes. Errors: ValueError.
         """
-        stem, columns = self.layout.rows, self._definition.key
+        prefix, columns = self.layout.rows, self._definition.key
         if index_name:
             index = next((each for each in self._definition.indexes if each.name == index_name), None)
             if index is None or not index.ready:
                 raise ValueError(f"The index {cell(index_name)} {'is not built yet' if index else 'does not exist'}.")
-            stem, columns = self.layout.entries_of(index), index.columns
+            prefix, columns = self.layout.entries_of(index), index.columns
         if len(texts) > len(columns):
             raise ValueError("There are more values than fields.")
         parts = tuple(map(_part, columns, texts, strict=False))
         is_beginning = bool(parts) and columns[len(parts) - 1].type in _TEXTS and _text(texts[-1]) == texts[-1]
-        return span(stem + pack(parts)[: -1 if is_beginning else None])
+        return prefix_range(prefix + pack(parts)[: -1 if is_beginning else None])
 
     def add(self, key: bytes, value: bytes) -> None:
         """Add a row. A value that is none gets no cells."""
