@@ -2,7 +2,7 @@
 
 import pytest
 
-from flaredb._sync.recipes.line import LineWait
+from flaredb._sync.recipes.wait_queue import QueueWait
 from flaredb.recipes import Lock, Queue
 from tests.marks import nightly_after
 
@@ -91,13 +91,15 @@ def test_a_lock_reads_the_same_after_many_waiters(rig):
     meter, costs = Meter(rig), []
     for count in (50, 250):
         for _ in range(count):
-            line = LineWait(rig.db, b"l", [b"l"], 10)
+            line = QueueWait(rig.db, b"l", [b"l"], 10)
             line._stand()
             line._leave()
         meter.rows = 0
         with Lock(rig.db, b"l"):
             assert Lock(rig.db, b"l").acquire(0) is None
-            line = LineWait(rig.db, b"l", [b"l"], 10)  # as a waiter does, without its number of looks depending on time
+            line = QueueWait(
+                rig.db, b"l", [b"l"], 10
+            )  # as a waiter does, without its number of looks depending on time
             assert line._stand() is None
             line._leave()
         costs.append(meter.rows)

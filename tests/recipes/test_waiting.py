@@ -7,7 +7,7 @@ import pytest
 
 from flaredb.errors import NotSupportedError
 from flaredb.recipes.aio import Cache, Counter, Election, Lock, Queue, RateLimiter, Semaphore
-from flaredb.recipes.aio.line import LineWait
+from flaredb.recipes.aio.wait_queue import QueueWait
 from flaredb.testing import AsyncMemoryClient, AsyncMemoryDatabase, MemoryDatabase
 from tests.patience import HANG_S
 
@@ -104,7 +104,7 @@ async def test_a_waiter_does_not_poll(db):
 @in_loop
 async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
     await db.put(b"l", b"0" * 32 + b"a dead holder", ttl=1)
-    await LineWait(db, b"l", [b"l"], 1)._stand()
+    await QueueWait(db, b"l", [b"l"], 1)._stand()
     served = []
     await asyncio.gather(*await line_up(db, [serve(Lock(db, b"l", ttl=LONG_S), name, served) for name in "ab"]))
     assert served == ["a", "b"]
@@ -113,7 +113,7 @@ async def test_a_dead_holder_and_a_dead_waiter_are_passed(db):
 @ALL
 @in_loop
 async def test_a_waiter_that_was_passed_gets_its_place_back(db):
-    slow, quick = (LineWait(db, b"l", [b"l"], LONG_S) for _ in range(2))
+    slow, quick = (QueueWait(db, b"l", [b"l"], LONG_S) for _ in range(2))
     slow._ticket = await db.increment(b"l/line/last")
     assert await quick._stand() is None
     assert await slow._stand() is None

@@ -13,8 +13,8 @@ from flaredb.recipes.tokens import least_token_at
 from flaredb.txn.times import physical_ms
 
 
-class LineKeys(NamedTuple):
-    """The keys of a line of waiters; see LineWait."""
+class WaitQueueKeys(NamedTuple):
+    """The keys of a wait queue; see QueueWait."""
 
     first: bytes
     last: bytes
@@ -28,23 +28,25 @@ class LineKeys(NamedTuple):
 class Acquisition:
     """Takes one of several leases."""
 
-    def __init__(self, owners: dict[bytes, bytes], ttl_ms: int, line: LineKeys | None, counter: bytes | None) -> None:
-        """``owners``: the value for each lease's key. ``line``: one that must be empty. ``counter``: of the tokens."""
-        self._owners, self._ttl_ms, self._line, self._counter = owners, ttl_ms, line, counter
+    def __init__(
+        self, owners: dict[bytes, bytes], ttl_ms: int, queue: WaitQueueKeys | None, counter: bytes | None
+    ) -> None:
+        """``owners``: the value for each lease's key. ``queue``: one that must be empty. ``counter``: of the tokens."""
+        self._owners, self._ttl_ms, self._queue, self._counter = owners, ttl_ms, queue, counter
         self.key: bytes | None = None
         """The lease that the last run has chosen, if any."""
 
     def run(self, txn: TxnOperations) -> Plan[int]:
         """Result: the token; 0 without a lease or a counter."""
-        owners, line, counter = self._owners, self._line, self._counter
+        owners, queue, counter = self._owners, self._queue, self._counter
         has_lost, self.key = self.key is not None, None
         txn.txn.is_one_call = True
         # Only the keys that it writes must stay as they are, and a change of those is a conflict in any transaction.
-        keys = [*owners, *([counter] if counter else []), *([line.first, line.last] if line else [])]
+        keys = [*owners, *([counter] if counter else []), *([queue.first, queue.last] if queue else [])]
         found = yield from txn.unchecked().get_dict(keys)
         own = [key for key in owners if found.get(key) == owners[key]]  # after a commit with an unknown outcome
         free = own or [key for key in owners if not found.get(key)]
-        if not free or (line and not own and not (yield from _pass_line(txn, line, found))):
+        if not free or (queue and not own and not (yield from _pass_queue(txn, queue, found))):
             return 0
         self.key, start_ts = txn.core.rng.choice(free) if has_lost else free[0], txn.txn.attempt.start_ts
         # The holder counts from before start_ts. A ttl that counted from the commit would need another timestamp.
@@ -56,13 +58,13 @@ class Acquisition:
         return token
 
 
-def _pass_line(txn: TxnOperations, line: LineKeys, found: dict[bytes, bytes]) -> Plan[bool]:
+def _pass_queue(txn: TxnOperations, queue: WaitQueueKeys, found: dict[bytes, bytes]) -> Plan[bool]:
     """Result: False if somebody waits. Otherwise the first ticket moves behind those that have left."""
-    first, last = (int(found.get(key) or 0) for key in (line.first, line.last))
+    first, last = (int(found.get(key) or 0) for key in (queue.first, queue.last))
     if last and first <= last:
         reading = txn.unchecked()
-        spec = ScanSpec(line.of(first), line.of(last + 1), limit=1, reverse=True, projection=KEYS_ONLY)
+        spec = ScanSpec(queue.of(first), queue.of(last + 1), limit=1, reverse=True, projection=KEYS_ONLY)
         if (yield from reading.page(reading.cursor(spec))):
             return False
-        yield from txn.put(line.first, b"%d" % (last + 1))
+        yield from txn.put(queue.first, b"%d" % (last + 1))
     return True

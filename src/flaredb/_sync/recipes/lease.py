@@ -14,7 +14,7 @@ from flaredb.client.interface import BegunWork, check_exact_ttl, client_of
 from flaredb.client.interface.plans import repeatable
 from flaredb.errors import ClientError, ClusterChangedError, UndeterminedError
 from flaredb.model.notation import readable_key
-from flaredb.recipes.acquisition import Acquisition, LineKeys
+from flaredb.recipes.acquisition import Acquisition, WaitQueueKeys
 from flaredb.recipes.arguments import check_at_least
 from flaredb.recipes.errors import LeaseLostError as LeaseLostError
 from flaredb.recipes.threads import Background, Db, Event, check_client, is_set_within
@@ -97,11 +97,11 @@ class Lease:
 
     @staticmethod
     def take_any(
-        db: Database, leases: list[Lease], line: LineKeys | None, counter: bytes | None = None
+        db: Database, leases: list[Lease], queue: WaitQueueKeys | None, counter: bytes | None = None
     ) -> tuple[Lease | None, int]:
         """Like take, in one commit: see Acquisition. Returns the lease that it has got, and its token."""
         ttl, by_key = leases[0]._ttl, {lease._key: lease for lease in leases}
-        acquisition = Acquisition({lease._key: lease._value for lease in leases}, check_exact_ttl(ttl), line, counter)
+        acquisition = Acquisition({lease._key: lease._value for lease in leases}, check_exact_ttl(ttl), queue, counter)
         validity, may_be_written = leases[0]._new_validity(), True
         try:
             token = run_optimistic(db, acquisition.run)

@@ -10,10 +10,10 @@ from flaredb import Database
 from flaredb._sync.interface.clients import timestamp_or_clock
 from flaredb._sync.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb._sync.recipes.lease import Lease
-from flaredb._sync.recipes.line import LineWait
+from flaredb._sync.recipes.wait_queue import QueueWait
 from flaredb.client.interface import now_s
 from flaredb.model.notation import readable_key
-from flaredb.recipes.acquisition import LineKeys
+from flaredb.recipes.acquisition import WaitQueueKeys
 from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.threads import Event, caller_id, is_set_within, whole
@@ -89,23 +89,23 @@ class Lock:
             self.release()  # the lock was lost
         lease = Lease(self._db, self._key, self._ttl, self._name)
 
-        def attempt(line: LineKeys | None) -> int | None:
-            if (token := self._take(lease, line)) is None:
+        def attempt(queue: WaitQueueKeys | None) -> int | None:
+            if (token := self._take(lease, queue)) is None:
                 return None
             lease.keep()
             return token
 
         token, since_s = None, now_s()
-        line = LineWait(self._db, self._key, [self._key], self._ttl)
+        waiter = QueueWait(self._db, self._key, [self._key], self._ttl)
         try:
             self._callers[lease] = called = Event()
             if not (is_first := next(iter(self._callers.copy())) is lease):
                 is_first = is_set_within(called, timeout)
                 if timeout != 0:
-                    line.note_wait(since_s)
+                    waiter.note_wait(since_s)
             if is_first:
                 self._lease, self._user = lease, caller_id()
-                token = line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
+                token = waiter.wait(attempt, None if due_s is None else due_s - now_s(), stop)
         finally:
             if token is None:
                 try:
@@ -116,11 +116,11 @@ class Lock:
             self.token = token
         return token
 
-    def _take(self, lease: Lease, line: LineKeys | None) -> int | None:
+    def _take(self, lease: Lease, queue: WaitQueueKeys | None) -> int | None:
         """Try once to get the lease and a token."""
         db, counter = self._db, self._key + b"/token"
         if isinstance(db, Database):
-            taken, token = Lease.take_any(db, [lease], line, counter)
+            taken, token = Lease.take_any(db, [lease], queue, counter)
             return token if taken else None
         least = least_token_at(timestamp_or_clock(db, RAW_WAIT_MS))
         if not lease.take():

@@ -9,8 +9,8 @@ from types import TracebackType
 from flaredb import Database
 from flaredb._sync.recipes.calls import DbOrView, Key, Txn, locate
 from flaredb._sync.recipes.lease import Lease
-from flaredb._sync.recipes.line import LineWait
-from flaredb.recipes.acquisition import LineKeys
+from flaredb._sync.recipes.wait_queue import QueueWait
+from flaredb.recipes.acquisition import WaitQueueKeys
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.threads import Event, whole
@@ -50,9 +50,9 @@ class Semaphore:
         timeout = None if timeout is None else seconds_of(timeout)
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
-        def attempt(line: LineKeys | None) -> Lease | None:
+        def attempt(queue: WaitQueueKeys | None) -> Lease | None:
             if isinstance(self._db, Database):
-                taken, _ = Lease.take_any(self._db, leases, line)
+                taken, _ = Lease.take_any(self._db, leases, queue)
                 if taken is not None:
                     taken.keep()
                 return taken
@@ -71,7 +71,7 @@ class Semaphore:
             raise RuntimeError("this object already holds a slot, or waits for one: make an object for each holder")
         self._used_in = pid
         try:
-            self._lease = LineWait(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
+            self._lease = QueueWait(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
             whole(release_others)
         except BaseException:
             self._lease = None

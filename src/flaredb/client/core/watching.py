@@ -269,7 +269,7 @@ class Watching:
             raise failures[0]
 
     def _take_changes(self, part: _Part, changes: Changes) -> list[ClientError]:
-        """Put the changes of a part in line. Returns the error for a gap before them."""
+        """Put the changes of a part in the queue. Returns the error for a gap before them."""
         part.has_begun = True
         part.after = changes.next
         if not self._places:

@@ -10,11 +10,11 @@ from flaredb.aio import Database
 from flaredb.client.interface import now_s
 from flaredb.client.interface.aio_clients import timestamp_or_clock
 from flaredb.model.notation import readable_key
-from flaredb.recipes.acquisition import LineKeys
+from flaredb.recipes.acquisition import WaitQueueKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
-from flaredb.recipes.aio.line import LineWait
 from flaredb.recipes.aio.tasks import Event, caller_id, is_set_within, whole
+from flaredb.recipes.aio.wait_queue import QueueWait
 from flaredb.recipes.arguments import encoded_name, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 from flaredb.recipes.tokens import RAW_WAIT_MS, least_token_at
@@ -89,23 +89,23 @@ class Lock:
             await self.release()  # the lock was lost
         lease = Lease(self._db, self._key, self._ttl, self._name)
 
-        async def attempt(line: LineKeys | None) -> int | None:
-            if (token := await self._take(lease, line)) is None:
+        async def attempt(queue: WaitQueueKeys | None) -> int | None:
+            if (token := await self._take(lease, queue)) is None:
                 return None
             lease.keep()
             return token
 
         token, since_s = None, now_s()
-        line = LineWait(self._db, self._key, [self._key], self._ttl)
+        waiter = QueueWait(self._db, self._key, [self._key], self._ttl)
         try:
             self._callers[lease] = called = Event()
             if not (is_first := next(iter(self._callers.copy())) is lease):
                 is_first = await is_set_within(called, timeout)
                 if timeout != 0:
-                    await line.note_wait(since_s)
+                    await waiter.note_wait(since_s)
             if is_first:
                 self._lease, self._user = lease, caller_id()
-                token = await line.wait(attempt, None if due_s is None else due_s - now_s(), stop)
+                token = await waiter.wait(attempt, None if due_s is None else due_s - now_s(), stop)
         finally:
             if token is None:
                 try:
@@ -116,11 +116,11 @@ class Lock:
             self.token = token
         return token
 
-    async def _take(self, lease: Lease, line: LineKeys | None) -> int | None:
+    async def _take(self, lease: Lease, queue: WaitQueueKeys | None) -> int | None:
         """Try once to get the lease and a token."""
         db, counter = self._db, self._key + b"/token"
         if isinstance(db, Database):
-            taken, token = await Lease.take_any(db, [lease], line, counter)
+            taken, token = await Lease.take_any(db, [lease], queue, counter)
             return token if taken else None
         least = least_token_at(await timestamp_or_clock(db, RAW_WAIT_MS))
         if not await lease.take():

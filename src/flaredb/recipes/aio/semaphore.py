@@ -7,11 +7,11 @@ from datetime import timedelta
 from types import TracebackType
 
 from flaredb.aio import Database
-from flaredb.recipes.acquisition import LineKeys
+from flaredb.recipes.acquisition import WaitQueueKeys
 from flaredb.recipes.aio.calls import DbOrView, Key, Txn, locate
 from flaredb.recipes.aio.lease import Lease
-from flaredb.recipes.aio.line import LineWait
 from flaredb.recipes.aio.tasks import Event, whole
+from flaredb.recipes.aio.wait_queue import QueueWait
 from flaredb.recipes.arguments import check_at_least, seconds_of
 from flaredb.recipes.errors import LeaseLostError
 
@@ -50,9 +50,9 @@ class Semaphore:
         timeout = None if timeout is None else seconds_of(timeout)
         leases = [Lease(self._db, place, self._ttl) for place in self._places]
 
-        async def attempt(line: LineKeys | None) -> Lease | None:
+        async def attempt(queue: WaitQueueKeys | None) -> Lease | None:
             if isinstance(self._db, Database):
-                taken, _ = await Lease.take_any(self._db, leases, line)
+                taken, _ = await Lease.take_any(self._db, leases, queue)
                 if taken is not None:
                     taken.keep()
                 return taken
@@ -71,7 +71,7 @@ class Semaphore:
             raise RuntimeError("this object already holds a slot, or waits for one: make an object for each holder")
         self._used_in = pid
         try:
-            self._lease = await LineWait(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
+            self._lease = await QueueWait(self._db, self._key, self._places, self._ttl).wait(attempt, timeout)
             await whole(release_others())
         except BaseException:
             self._lease = None

@@ -64,7 +64,7 @@ def wait_for(core: TxnCore, commits: dict[RunningCommit, bytes], deadline_ms: in
                 core.running.end(commit)
                 break
             yield AnyOf(waiter, (), deadline_ms if is_here else min(core.now_ms() + POLL_MS, deadline_ms))
-            yield Wait(1)  # or a long line of waiters could wake each other recursively
+            yield Wait(1)  # or a long queue of waiters could wake each other recursively
         core.count_wait(key, since_ms)
         if core.now_ms() >= deadline_ms:
             raise LockTimeoutError(

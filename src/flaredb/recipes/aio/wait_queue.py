@@ -1,7 +1,7 @@
-"""The line in which the waiters of a lock or semaphore stand (docs/design/tables.md#recipes).
+"""The wait queue of a lock or semaphore (docs/design/tables.md#recipes).
 
-It only decides who may try next. Who holds the lock is decided by the lease alone, so clients that know no line, and a
-waiter that was wrongly taken for dead, can disturb the order but never make two holders.
+It only decides who may try next. Who holds the lock is decided by the lease alone, so clients that know no wait queue,
+and a waiter that was wrongly taken for dead, can disturb the order but never make two holders.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from flaredb.client.interface import BegunWork, now_s
 from flaredb.client.interface.aio_clients import count_wait
 from flaredb.client.interface.plans import repeatable
 from flaredb.errors import ClientError, ConnectionError, DiskFullError
-from flaredb.recipes.acquisition import LineKeys
+from flaredb.recipes.acquisition import WaitQueueKeys
 from flaredb.recipes.aio.calls import POLL_S, Alarm, seconds_until
 from flaredb.recipes.aio.tasks import Db, Event, is_set_within, whole
 
@@ -29,7 +29,7 @@ TIMED_PLACES_MAX = 8
 """For so many places the first waiter asks when they expire. With more it notices that when it renews its ticket."""
 
 
-class LineWait:
+class QueueWait:
     """One wait for one of ``places``, the keys of leases.
 
     Keys below ``key``/line/: last, the last ticket given out; wait/TICKET, a waiter, which expires unless renewed;
@@ -39,12 +39,12 @@ class LineWait:
 
     def __init__(self, db: Db, key: bytes, places: list[bytes], ttl: float) -> None:
         self._db, self._name = db, key
-        self._keys = LineKeys(*(key + b"/line/" + name for name in (b"first", b"last", b"wait/")))
+        self._keys = WaitQueueKeys(*(key + b"/line/" + name for name in (b"first", b"last", b"wait/")))
         self._first, self._last, self._key = self._keys.first, self._keys.last, self._keys.of
         self._places = places
         self._ttl = ttl
         self._ticket = 0
-        """0: not in the line."""
+        """0: not in the wait queue."""
         self._renew_s = 0.0
         """When the ticket is to be renewed."""
         self._is_first = False
@@ -52,13 +52,13 @@ class LineWait:
 
     async def wait[T](
         self,
-        attempt: Callable[[LineKeys | None], Coroutine[Any, Any, T | None]],
+        attempt: Callable[[WaitQueueKeys | None], Coroutine[Any, Any, T | None]],
         timeout: float | None,
         stop: Event | None = None,
     ) -> T | None:
         """Call ``attempt`` whenever it is this waiter's turn and a place may be free, until it returns something.
 
-        Before it has entered the line, ``attempt`` gets the line's keys. In a database it must check that nobody waits.
+        Before it has entered the wait queue, ``attempt`` gets its keys. In a database it must check that nobody waits.
 
         None after ``timeout`` seconds, or soon after ``stop`` is set. Errors: a ClientError that no repetition can
         cure; DiskFullError. ConnectionError with ``never_connected``: after ``timeout``, or without one at once.
@@ -99,7 +99,7 @@ class LineWait:
                 await count_wait(self._db, self._name, now_s() - since_s)
 
     async def _step[T](
-        self, attempt: Callable[[LineKeys | None], Coroutine[Any, Any, T | None]], due_s: float | None, stop: Event
+        self, attempt: Callable[[WaitQueueKeys | None], Coroutine[Any, Any, T | None]], due_s: float | None, stop: Event
     ) -> T | None:
         """Try if it is this waiter's turn; else wait until it may be."""
         if not self._ticket:
@@ -136,7 +136,7 @@ class LineWait:
         return True
 
     async def _stand(self) -> bytes | None:
-        """Enter the line or stay in it. Returns the key of the waiter before this one; None if there is none."""
+        """Enter the wait queue or stay in it. Returns the key of the waiter before this one; None if there is none."""
         if not self._ticket:
             self._ticket = await self._db.increment(self._last, idempotent=True)
         if now_s() >= self._renew_s:
