@@ -188,7 +188,7 @@ def test_a_call_goes_on_during_the_finalizers_of_a_collection_that_was_nearly_du
     tickets = [Ticket() for _ in range(20)]
     tickets.append(tickets)
     del tickets
-    call = io_thread.Call(plan(), threading.Lock())
+    call = io_thread.SubmittedPlan(plan(), threading.Lock())
     _ballast = [set() for _ in range(gc.get_threshold()[0] - gc.get_count()[0] - missing)]
     db._client._runner._offer(call, False)
     assert call.lock.acquire(timeout=HANG_S)

@@ -20,7 +20,7 @@ from flaredb.client.interface import now_s
 from flaredb.client.interface.plans import Guess, repeatable
 from flaredb.errors import ClientError
 from flaredb.recipes.arguments import check_at_least, seconds_of
-from flaredb.recipes.cache_keys import CacheKeys, Call, marker_value, version_of
+from flaredb.recipes.cache_keys import CacheKeys, CallKeys, marker_value, version_of
 from flaredb.recipes.cache_results import encode_result
 from flaredb.recipes.closures import Captured
 from flaredb.recipes.threads import Db
@@ -143,7 +143,7 @@ class Cached(Generic[P, R]):
             left_s = self._timeout and max(0.001, began_s + seconds_of(self._timeout) - now_s())
         return rows
 
-    def _mark(self, call: Call, found: dict[bytes, bytes]) -> bytes | None:
+    def _mark(self, call: CallKeys, found: dict[bytes, bytes]) -> bytes | None:
         """Create or renew the markers before a computation. Returns their values, or None if the cluster is away."""
         version, ttl = b"", self._ttl + self._computing_s
         values = {key: marker_value(found.get(key)) for key in call.markers}

@@ -65,7 +65,7 @@ class Load:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class BenchCall:
     """One call: ``value`` for put, a first key for scan."""
 
     kind: str
@@ -82,14 +82,14 @@ class Calls:
         # Random bytes do not compress; slices of one pool cost nothing to make.
         self._pool = self._rng.randbytes(max(VALUE_POOL_BYTES, load.value_bytes * 2))
 
-    def next(self) -> Call:
+    def next(self) -> BenchCall:
         """The next call, with a key drawn uniformly at random."""
         load, rng = self._load, self._rng
         kind = load.workload
         if kind == "mixed":
             kind = "get" if rng.random() * 100 < load.read_percent else "put"
         key = load.key(rng.randrange(load.keys))
-        return Call(kind, key, self.value() if kind == "put" else b"")
+        return BenchCall(kind, key, self.value() if kind == "put" else b"")
 
     def value(self) -> bytes:
         """A value of the configured size."""

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from time import perf_counter
 
 from flaredb.aio import Client, Database
-from flaredb.cli.bench.load import Call, Calls, Load, Results, Second, batches
+from flaredb.cli.bench.load import BenchCall, Calls, Load, Results, Second, batches
 from flaredb.client.core.errors import ClientError
 
 FILLERS = 8
@@ -114,7 +114,7 @@ class Runner:
                 self.results.late.add(max(0.0, self._now_s() - due_s))
             await self._make(self._calls.next(), due_s)
 
-    async def _make(self, call: Call, since_s: float) -> None:
+    async def _make(self, call: BenchCall, since_s: float) -> None:
         failure = ""
         begins_s = self._now_s()
         try:
@@ -135,7 +135,7 @@ class Runner:
             self.results.succeeded(call.kind, ended_s - since_s, at_s)
             self.results.rows += rows if call.kind == "scan" else 0
 
-    async def _ask(self, call: Call) -> int:
+    async def _ask(self, call: BenchCall) -> int:
         """Make one call; returns the number of rows read."""
         if call.kind == "put":
             # Only this benchmark writes below the prefix, so a repeated put does no harm.

@@ -23,7 +23,7 @@ from flaredb.cli.files.text import Reading, Source
 from flaredb.cli.files.writing import Entry, Writing
 from flaredb.cli.grammar import CommonCommand, Session
 from flaredb.cli.guard import with_timeout_option
-from flaredb.cli.kv.calls import Call, check_may_read_stdin
+from flaredb.cli.kv.calls import CliCall, check_may_read_stdin
 from flaredb.cli.kv.formats import format_of
 from flaredb.cli.kv.progress import Progress
 from flaredb.cli.terminal import echo
@@ -102,7 +102,7 @@ class Import:
 
     spool: Spool[Entry]
 
-    def __init__(self, call: Call, name: str, form: str, given: dict[str, Any], noun: str, is_dry: bool) -> None:
+    def __init__(self, call: CliCall, name: str, form: str, given: dict[str, Any], noun: str, is_dry: bool) -> None:
         """Errors: UsageError."""
         if name == "-":
             check_may_read_stdin(call.session)

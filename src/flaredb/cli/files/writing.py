@@ -11,7 +11,7 @@ from typing import Any
 
 from flaredb.cli.files.flaws import BadLine
 from flaredb.cli.files.names import TXN
-from flaredb.cli.kv.calls import Call
+from flaredb.cli.kv.calls import CliCall
 from flaredb.cli.kv.formats import Entry as Entry
 from flaredb.cli.kv.formats import format_time
 from flaredb.cli.kv.progress import Progress
@@ -30,7 +30,7 @@ _ByTime = dict[int | None, dict[bytes, bytes]]
 class Writing:
     """Writes several batches at once, unless their order matters: if keys may repeat, or belong to tables."""
 
-    def __init__(self, call: Call, tables: TablePairs, given: dict[str, Any], is_dry: bool) -> None:
+    def __init__(self, call: CliCall, tables: TablePairs, given: dict[str, Any], is_dry: bool) -> None:
         """``given``: the values of the options."""
         self._call, self._tables, self._is_dry = call, tables, is_dry
         self._if_absent, self._may_repeat = given["if_absent"], given["last_wins"]

@@ -35,7 +35,7 @@ _FAMILY_HELP = "column family of raw data  [default: default]"
 
 
 @dataclass(slots=True)
-class Call:
+class CliCall:
     """The client, a database or a transaction, and the options of a running data command."""
 
     db: AsyncCalls | Any
@@ -143,10 +143,10 @@ def data_command(
 ) -> Callable[[DataCommand], click.Command]:
     """Decorator that makes a command of an async function.
 
-    The function takes a Call and the command's own parameters and returns the exit status. Its ValueErrors, which mean
-    invalid arguments, are shown as usage errors. ``has_raw``: it has --data and --cf, and its ``db`` is the client of
-    raw data if that is named. ``creates``: it makes a database directory that is missing, always or if a parameter of
-    these names is given. With a parameter ``dry_run`` that is true, it opens no directory, and its ``client`` may be
+    The function takes a CliCall and the command's own parameters and returns the exit status. Its ValueErrors, which
+    mean invalid arguments, are shown as usage errors. ``has_raw``: it has --data and --cf, and its ``db`` is the client
+    of raw data if that is named. ``creates``: it makes a database directory that is missing, always or if a parameter
+    of these names is given. With a parameter ``dry_run`` that is true, it opens no directory, and its ``client`` may be
     None.
     """
 
@@ -171,7 +171,7 @@ def data_command(
                 served(session.location, create=True)
 
             async def working(client: Any) -> int | None:
-                call = Call(client, session, cf, timeout_s, client, uses_database)
+                call = CliCall(client, session, cf, timeout_s, client, uses_database)
                 if uses_database:
                     call.db = call.database if caller.txn is None else caller.txn
                 return await work(call, **parameters)
@@ -256,7 +256,7 @@ def check_strict_range(bounds: Bounds, everything: str) -> None:
         raise click.UsageError(f"an empty --prefix, --start or --end does not name a range; {everything}")
 
 
-def check_database_only(call: Call) -> None:
+def check_database_only(call: CliCall) -> None:
     """Errors: UsageError if the options ask for raw data, for a command that only the database has."""
     if call.session.data == RAW or call.cf is not None:
         raise click.UsageError("this command works only on the database: leave --data raw and --cf out")

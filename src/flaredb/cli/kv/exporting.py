@@ -17,7 +17,7 @@ import click
 from flaredb.cli.cells import Guard
 from flaredb.cli.completion import files as complete_files
 from flaredb.cli.files.names import PLAIN, TXN
-from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
+from flaredb.cli.kv.calls import Bounds, CliCall, data_command, range_options
 from flaredb.cli.kv.formats import FORMATS, ObjectWriter, PairWriter, format_of
 from flaredb.cli.kv.mistakes import check_data_is_clear
 from flaredb.cli.kv.progress import Progress
@@ -43,7 +43,7 @@ _Timed = tuple[bytes, bytes, int | None]
 @click.option("--force", is_flag=True, help="replace FILE if it exists")
 @click.option("--keep-formulas", is_flag=True, help="csv for a program, not a spreadsheet: do not escape =, +, - and @")
 async def export(
-    call: Call,
+    call: CliCall,
     name: str,
     bounds: Bounds,
     form: str | None,
@@ -94,7 +94,7 @@ async def export(
 
 
 @contextlib.asynccontextmanager
-async def _timed(call: Call, bounds: Bounds, limit: int | None) -> AsyncIterator[AsyncIterator[_Timed]]:
+async def _timed(call: CliCall, bounds: Bounds, limit: int | None) -> AsyncIterator[AsyncIterator[_Timed]]:
     """The pairs of a range with their expiry, which only a snapshot's scan returns by itself."""
     if call.uses_database and not call.is_in_transaction:
         async with call.database.snapshot(timeout=call.timeout_s) as snapshot:
@@ -106,7 +106,7 @@ async def _timed(call: Call, bounds: Bounds, limit: int | None) -> AsyncIterator
     yield _with_expiry(call, pairs) if may_expire else ((key, value, None) async for key, value in pairs)
 
 
-async def _with_expiry(call: Call, pairs: AsyncIterator[_Pair]) -> AsyncIterator[_Timed]:
+async def _with_expiry(call: CliCall, pairs: AsyncIterator[_Pair]) -> AsyncIterator[_Timed]:
     """Each pair with the Unix time in milliseconds at which it expires. Pairs that are gone by now are left out."""
     batch: list[_Pair] = []
     size_bytes = 0
@@ -121,7 +121,7 @@ async def _with_expiry(call: Call, pairs: AsyncIterator[_Pair]) -> AsyncIterator
         yield timed
 
 
-async def _ask_expiry(call: Call, pairs: list[_Pair]) -> list[_Timed]:
+async def _ask_expiry(call: CliCall, pairs: list[_Pair]) -> list[_Timed]:
     async def ask(key: bytes, value: bytes) -> _Timed | None:
         left_s = await call.db.ttl(key, timeout=call.timeout_s)
         if left_s is None:

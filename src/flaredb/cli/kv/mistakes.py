@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import click
 
 from flaredb.cli.grammar import is_directory
-from flaredb.cli.kv.calls import Bounds, Call
+from flaredb.cli.kv.calls import Bounds, CliCall
 
 _DESCRIBED = re.compile(rb"(^| )table \S+ (\(|index \S+ \(|definition$)")
 """A table's key as a terminal shows it, after a shell has removed the quotes."""
@@ -19,7 +19,7 @@ tables_option = click.option(
 )
 
 
-async def check_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, bounds: Bounds | None = None) -> None:
+async def check_write(call: CliCall, keys: Sequence[bytes], ignore_tables: bool, bounds: Bounds | None = None) -> None:
     """Check a write to ``keys`` or, if there are none, to a range. Errors: UsageError."""
     check_no_directory(call, keys)
     if ignore_tables:
@@ -39,7 +39,7 @@ async def check_write(call: Call, keys: Sequence[bytes], ignore_tables: bool, bo
         )
 
 
-async def check_data_is_clear(call: Call, bounds: Bounds) -> None:
+async def check_data_is_clear(call: CliCall, bounds: Bounds) -> None:
     """Errors: UsageError if the range has raw data, and nothing says that the database is meant."""
     if call.session.names_data or call.is_in_transaction:
         return
@@ -47,7 +47,7 @@ async def check_data_is_clear(call: Call, bounds: Bounds) -> None:
         raise click.UsageError("the range has raw data, so name what is meant: add --data database or --data raw")
 
 
-def check_no_directory(call: Call, keys: Sequence[bytes]) -> None:
+def check_no_directory(call: CliCall, keys: Sequence[bytes]) -> None:
     """Errors: UsageError if a key is the path of a database, and the command names none."""
     if call.session.is_database:
         return
@@ -60,7 +60,7 @@ def check_no_directory(call: Call, keys: Sequence[bytes]) -> None:
             )
 
 
-async def _ends(call: Call, bounds: Bounds) -> list[bytes]:
+async def _ends(call: CliCall, bounds: Bounds) -> list[bytes]:
     """The bounds of a range, and its first and last key. A table that lies only partly in it has one of these."""
     keys = [bound for name, bound in bounds.items() if bound and name != "end"]
     for reverse in (False, True):
@@ -69,7 +69,7 @@ async def _ends(call: Call, bounds: Bounds) -> list[bytes]:
     return keys
 
 
-async def _tables_of(call: Call, keys: Sequence[bytes], prefix: bytes | None) -> list[str]:
+async def _tables_of(call: CliCall, keys: Sequence[bytes], prefix: bytes | None) -> list[str]:
     """The tables that own these keys, except in views that go whole with ``prefix``. Other keys cost no request."""
     if not any(b"\x02table\x00" in key for key in keys):
         return []

@@ -7,7 +7,7 @@ import sys
 import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
-from flaredb.cli.kv.calls import Bounds, Call, check_database_only, data_command, range_options
+from flaredb.cli.kv.calls import Bounds, CliCall, check_database_only, data_command, range_options
 from flaredb.cli.kv.mistakes import check_no_directory
 from flaredb.cli.notation import KEY, json_key, json_row, key_cell
 from flaredb.cli.output import Column
@@ -18,7 +18,7 @@ from flaredb.model.notation import readable_key, shown
 @data_command("get")
 @click.argument("keys", metavar="KEY...", type=KEY, nargs=-1, required=True)
 @click.option("--raw", is_flag=True, help="print only the bytes of the value, without a line end")
-async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
+async def get(call: CliCall, keys: tuple[bytes, ...], raw: bool) -> int:
     """Print the value of a key. Exit status 3 if there is none.
 
     With several keys, print a table of keys and values, in the order given.
@@ -43,7 +43,7 @@ async def get(call: Call, keys: tuple[bytes, ...], raw: bool) -> int:
     return EXIT_DONE
 
 
-async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
+async def _get_many(call: CliCall, keys: tuple[bytes, ...]) -> int:
     from flaredb.cli.output_rows import Rows
 
     values = await call.db.get_many(keys, **call.options)
@@ -58,7 +58,7 @@ async def _get_many(call: Call, keys: tuple[bytes, ...]) -> int:
     return _missing(call, missing)
 
 
-def _missing(call: Call, keys: list[bytes]) -> int:
+def _missing(call: CliCall, keys: list[bytes]) -> int:
     check_no_directory(call, keys)
     return report_missing(keys)
 
@@ -75,7 +75,7 @@ def report_missing(keys: list[bytes]) -> int:
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="print at most N keys")
 @click.option("--reverse", is_flag=True, help="in descending order")
 @click.option("--keys-only", is_flag=True, help="leave the values out")
-async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, keys_only: bool) -> None:
+async def scan(call: CliCall, bounds: Bounds, limit: int | None, reverse: bool, keys_only: bool) -> None:
     """Print the keys and values of a range in key order; without options, all of them.
 
     The database is read from one snapshot. Raw data may change between two pages. --timeout applies to each page.
@@ -97,7 +97,7 @@ async def scan(call: Call, bounds: Bounds, limit: int | None, reverse: bool, key
 
 @data_command("count")
 @range_options
-async def count(call: Call, bounds: Bounds) -> None:
+async def count(call: CliCall, bounds: Bounds) -> None:
     """Count the keys of a range; without options, of everything.
 
     The stores count the keys of the database. Raw keys are fetched to be counted, which takes longer.
@@ -106,7 +106,7 @@ async def count(call: Call, bounds: Bounds) -> None:
     call.session.show({"count": found}, str(found))
 
 
-async def _count_raw(call: Call, bounds: Bounds) -> int:
+async def _count_raw(call: CliCall, bounds: Bounds) -> int:
     from flaredb.cli.kv.progress import Progress
 
     found = 0
@@ -118,7 +118,7 @@ async def _count_raw(call: Call, bounds: Bounds) -> int:
     return found
 
 
-async def _count_transactional(call: Call, bounds: Bounds) -> int:
+async def _count_transactional(call: CliCall, bounds: Bounds) -> int:
     """The timeout of a snapshot limits only the time without progress."""
     if call.is_in_transaction:
         return int(await call.db.count(**bounds, timeout=call.timeout_s))
@@ -128,7 +128,7 @@ async def _count_transactional(call: Call, bounds: Bounds) -> int:
 
 @data_command("size")
 @range_options
-async def size(call: Call, bounds: Bounds) -> None:
+async def size(call: CliCall, bounds: Bounds) -> None:
     """Estimate the number of keys in a range of the database, and the bytes of these keys and their values.
 
     Both are within a quarter of the truth. Old versions, deleted keys, replicas and compression are left out.

@@ -10,7 +10,7 @@ import click
 from flaredb.cli.exits import EXIT_DONE
 from flaredb.cli.flags import SECONDS
 from flaredb.cli.grammar import CommonCommand
-from flaredb.cli.kv.calls import Call, data_command
+from flaredb.cli.kv.calls import CliCall, data_command
 from flaredb.cli.kv.mistakes import check_no_directory, check_write, tables_option
 from flaredb.cli.kv.read import report_missing
 from flaredb.cli.notation import KEY, json_key
@@ -20,7 +20,7 @@ _NEGATIVE = re.compile(r"-\d+")
 
 @data_command("ttl")
 @click.argument("key", type=KEY)
-async def ttl(call: Call, key: bytes) -> int:
+async def ttl(call: CliCall, key: bytes) -> int:
     """Print how many seconds a key still has its value, or "never expires". Exit status 3 if it has none."""
     _check_family(call)
     left_s = await call.db.ttl(key, timeout=call.timeout_s)
@@ -37,7 +37,7 @@ async def ttl(call: Call, key: bytes) -> int:
 @click.argument("key", type=KEY)
 @click.argument("after", metavar="TIME", type=SECONDS)
 @tables_option
-async def expire(call: Call, key: bytes, after: float, ignore_tables: bool) -> int:
+async def expire(call: CliCall, key: bytes, after: float, ignore_tables: bool) -> int:
     """Let a key expire after TIME, such as 90 or 10m. Exit status 3 if it has no value."""
     _check_family(call)
     await check_write(call, [key], ignore_tables)
@@ -47,7 +47,7 @@ async def expire(call: Call, key: bytes, after: float, ignore_tables: bool) -> i
 @data_command("persist")
 @click.argument("key", type=KEY)
 @tables_option
-async def persist(call: Call, key: bytes, ignore_tables: bool) -> int:
+async def persist(call: CliCall, key: bytes, ignore_tables: bool) -> int:
     """Let a key never expire. Exit status 3 if it has no value."""
     _check_family(call)
     await check_write(call, [key], ignore_tables)
@@ -70,7 +70,7 @@ class _TakesNegativeNumber(CommonCommand):
 @click.argument("key", type=KEY)
 @click.argument("by", type=int, default=1)
 @tables_option
-async def increment(call: Call, key: bytes, by: int, ignore_tables: bool) -> int:
+async def increment(call: CliCall, key: bytes, by: int, ignore_tables: bool) -> int:
     """Add BY to a counter, by default 1, and print the sum."""
     call.session.met(key)
     await check_write(call, [key], ignore_tables)
@@ -79,12 +79,12 @@ async def increment(call: Call, key: bytes, by: int, ignore_tables: bool) -> int
     return EXIT_DONE
 
 
-def _check_family(call: Call) -> None:
+def _check_family(call: CliCall) -> None:
     if call.cf not in (None, "default"):
         raise click.UsageError("only values in the column family default can expire")
 
 
-def _told(call: Call, key: bytes, has_value: bool) -> int:
+def _told(call: CliCall, key: bytes, has_value: bool) -> int:
     if not has_value:
         return report_missing([key])
     call.session.show({**json_key(key), "written": True}, "OK")

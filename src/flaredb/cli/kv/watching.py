@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from flaredb.cli.kv.calls import Bounds, Call, data_command, range_options
+from flaredb.cli.kv.calls import Bounds, CliCall, data_command, range_options
 from flaredb.cli.notation import in_file, json_key, key_cell
 from flaredb.cli.output import chosen, tsv_line
 from flaredb.cli.terminal import echo
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 @click.option("--after", metavar="REVISION", help="resume where an earlier watch of the same range ended")
 @click.option("--old-values", is_flag=True, help="also print the value before each change")
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="end after N changes")
-async def watch(call: Call, bounds: Bounds, after: str | None, old_values: bool, limit: int | None) -> None:
+async def watch(call: CliCall, bounds: Bounds, after: str | None, old_values: bool, limit: int | None) -> None:
     """Print the changes of a range as they happen, until Ctrl-C; without options, of all keys.
 
     Each change is printed once. Changes of the database come in commit order; those of raw data are in order only for

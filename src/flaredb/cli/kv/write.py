@@ -8,7 +8,7 @@ import click
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.flags import SECONDS
-from flaredb.cli.kv.calls import Bounds, Call, check_may_read_stdin, check_strict_range, data_command, range_options
+from flaredb.cli.kv.calls import Bounds, CliCall, check_may_read_stdin, check_strict_range, data_command, range_options
 from flaredb.cli.kv.mistakes import check_data_is_clear, check_write, tables_option
 from flaredb.cli.notation import KEY, VALUE, VALUE_OR_STDIN, json_key
 from flaredb.cli.terminal import echo
@@ -26,7 +26,7 @@ COUNTED_MAX = 10_000
 @click.option("--ttl", "ttl_s", type=SECONDS, help="let the key expire after this time, such as 90 or 10m")
 @tables_option
 async def put(
-    call: Call, key: bytes, value: bytes | str, if_absent: bool, ttl_s: float | None, ignore_tables: bool
+    call: CliCall, key: bytes, value: bytes | str, if_absent: bool, ttl_s: float | None, ignore_tables: bool
 ) -> int:
     """Set the value of a key. If VALUE is "-", it is read from standard input; write a real dash as b'-'."""
     call.session.met(key)
@@ -63,7 +63,7 @@ def _read_stdin() -> bytes:
 @click.option("--delete", "is_delete", is_flag=True, help="remove the key: write cas KEY OLD --delete")
 @tables_option
 async def cas(
-    call: Call, key: bytes, old: bytes | None, new: bytes | None, absent: bool, is_delete: bool, ignore_tables: bool
+    call: CliCall, key: bytes, old: bytes | None, new: bytes | None, absent: bool, is_delete: bool, ignore_tables: bool
 ) -> int:
     """Compare and swap: write NEW only if the value is OLD, atomically.
 
@@ -99,7 +99,7 @@ def _swap(old: bytes | None, new: bytes | None, absent: bool, is_delete: bool) -
 @click.option("--in-batches", is_flag=True, help="in the database: use many transactions instead of one")
 @tables_option
 async def delete(
-    call: Call,
+    call: CliCall,
     keys: tuple[bytes, ...],
     bounds: Bounds,
     everything: bool,
@@ -135,7 +135,7 @@ async def delete(
     return EXIT_DONE
 
 
-async def _counted(call: Call, bounds: Bounds) -> str:
+async def _counted(call: CliCall, bounds: Bounds) -> str:
     from flaredb.status.words import count
 
     found = sum([1 async for _ in call.db.scan(**bounds, keys_only=True, limit=COUNTED_MAX + 1, **call.options)])
@@ -143,7 +143,7 @@ async def _counted(call: Call, bounds: Bounds) -> str:
     return f"more than {COUNTED_MAX:,} {noun}s" if found > COUNTED_MAX else count(found, noun)
 
 
-async def _delete_range(call: Call, bounds: Bounds, everything: bool, in_batches: bool) -> None:
+async def _delete_range(call: CliCall, bounds: Bounds, everything: bool, in_batches: bool) -> None:
     from flaredb.errors import TransactionTooLargeError
 
     try:

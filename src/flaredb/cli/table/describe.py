@@ -10,7 +10,7 @@ import click
 import msgspec
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_FAILURE, EXIT_NO
-from flaredb.cli.kv.calls import Call, check_database_only, data_command
+from flaredb.cli.kv.calls import CliCall, check_database_only, data_command
 from flaredb.cli.output import Column, Table
 from flaredb.cli.table.opening import IN_VIEWS, opened, table_command, tables_below, view_option
 from flaredb.cli.terminal import echo, visible
@@ -24,7 +24,7 @@ from flaredb.status.words import count
 
 
 @table_command("list")
-async def list_(call: Call, view: bytes | None) -> int:
+async def list_(call: CliCall, view: bytes | None) -> int:
     """List the tables with their keys and indexes, also those in views. With --view, only those under that prefix."""
     skipped: list[bytes] = []
     layouts = sorted(await tables_below(call, view, skipped), key=attrgetter("prefix"))
@@ -60,7 +60,7 @@ async def list_(call: Call, view: bytes | None) -> int:
 
 @table_command("show")
 @click.argument("name")
-async def show(call: Call, name: str, view: bytes | None) -> None:
+async def show(call: CliCall, name: str, view: bytes | None) -> None:
     """Print the version of a table, the number of its rows, its key, the types of its fields, and its indexes.
 
     From version 2 on, it reads all rows, to say how many of each earlier version are left.
@@ -118,7 +118,7 @@ def _old_rows(version: int, old: dict[int, int]) -> list[str]:
 @table_command("rollback")
 @click.argument("name")
 @click.argument("version", type=click.IntRange(min=1))
-async def rollback(call: Call, name: str, version: int, view: bytes | None) -> None:
+async def rollback(call: CliCall, name: str, version: int, view: bytes | None) -> None:
     """Lower the version of a table, so that the programs of that version work again.
 
     This is refused if a write or a rewrite has saved a row with a later version. Stop the newer programs first, since
@@ -131,7 +131,7 @@ async def rollback(call: Call, name: str, version: int, view: bytes | None) -> N
     call.session.show(found, f"table {name!r} has version {version} {rest}")
 
 
-async def _check(call: Call, name: str, view: bytes | None) -> int:
+async def _check(call: CliCall, name: str, view: bytes | None) -> int:
     """Compare the rows of a table with its indexes. Exit status 3 if they differ.
 
     It reads one snapshot and changes nothing, so programs can keep writing. It also shows the progress of
@@ -160,7 +160,7 @@ async def _check(call: Call, name: str, view: bytes | None) -> int:
 
 @table_command("check", help=_check.__doc__)
 @click.argument("name")
-async def check(call: Call, name: str, view: bytes | None) -> int:
+async def check(call: CliCall, name: str, view: bytes | None) -> int:
     """See _check."""
     return await _check(call, name, view)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from flaredb.cli.kv.calls import Call, DataCommand, data_command
+from flaredb.cli.kv.calls import CliCall, DataCommand, data_command
 from flaredb.cli.notation import KEY
 from flaredb.cli.terminal import echo
 from flaredb.client.core.errors import RequestRefusedError, TableError
@@ -42,7 +42,7 @@ def table_command(name: str, **options: Any) -> Callable[[DataCommand], click.Co
     return lambda work: data_command(name, is_bulk=True, has_raw=False, **options)(view_option(work))
 
 
-async def tables_below(call: Call, view: bytes | None, skipped: list[bytes]) -> list[Layout]:
+async def tables_below(call: CliCall, view: bytes | None, skipped: list[bytes]) -> list[Layout]:
     """The tables of a view, and of the views within it, that the caller may read. ``skipped``: see find_tables."""
     prefix = view or b""
     try:
@@ -59,7 +59,7 @@ async def tables_below(call: Call, view: bytes | None, skipped: list[bytes]) -> 
     return [layout for layout in found if layout.prefix.startswith(prefix)]
 
 
-async def opened(call: Call, reader: Any, view: bytes | None, name: str, advice: str = "") -> StoredTable:
+async def opened(call: CliCall, reader: Any, view: bytes | None, name: str, advice: str = "") -> StoredTable:
     """The table as ``reader`` sees it. Errors: TableError, which ends with ``advice`` if there is no such table."""
     layout, denial = Layout(view or b"", name), None
     try:

@@ -12,7 +12,7 @@ import msgspec
 
 from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.grammar import CommonCommand
-from flaredb.cli.kv.calls import Call
+from flaredb.cli.kv.calls import CliCall
 from flaredb.cli.output import Column, Facts, chosen
 from flaredb.cli.output_rows import Rows
 from flaredb.cli.table.cells import Cells
@@ -49,7 +49,7 @@ class TakesNegativeNumbers(CommonCommand):
 @table_command("get", command_class=TakesNegativeNumbers)
 @click.argument("name")
 @click.argument("key", metavar="VALUE...", nargs=-1, required=True)
-async def get(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -> int:
+async def get(call: CliCall, name: str, key: tuple[str, ...], view: bytes | None) -> int:
     """Print the row that has a key: one VALUE for each field of the key. Exit status 3 if there is none."""
     async with call.database.snapshot(timeout=call.timeout_s) as moment:
         table = await opened(call, moment, view, name)
@@ -84,7 +84,7 @@ async def get(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -
 @click.option("--offset", type=click.IntRange(min=0), default=0, metavar="N", help="skip the first N rows")
 @click.option("--keys-only", is_flag=True, help="print only the fields of the key, without reading the rows")
 async def scan(
-    call: Call,
+    call: CliCall,
     name: str,
     prefix: tuple[str, ...],
     index: str | None,
@@ -125,7 +125,7 @@ async def scan(
             raise click.UsageError(str(error)) from error
 
 
-async def _print_keys(call: Call, table: StoredTable, found: AsyncIterator[tuple[Any, ...]]) -> None:
+async def _print_keys(call: CliCall, table: StoredTable, found: AsyncIterator[tuple[Any, ...]]) -> None:
     columns = [Column(_line(column.name), is_number=column.type in _NUMBERS) for column in table.key]
     with Rows(call.session.form, columns) as rows:
         async for key in found:
@@ -138,7 +138,7 @@ async def _print_keys(call: Call, table: StoredTable, found: AsyncIterator[tuple
             rows.add(["" if value is None else _line(value) for value in row.values()], row)
 
 
-async def _print(call: Call, table: StoredTable, found: AsyncIterator[VersionedRow]) -> None:
+async def _print(call: CliCall, table: StoredTable, found: AsyncIterator[VersionedRow]) -> None:
     head: list[VersionedRow] = []
     while len(head) < HEAD_ROWS and (row := await anext(found, None)):
         head.append(row)

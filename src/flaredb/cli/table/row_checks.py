@@ -10,7 +10,7 @@ from typing import Any
 from msgspec import UNSET
 
 from flaredb.cli.files.flaws import BadLine
-from flaredb.cli.kv.calls import Call
+from flaredb.cli.kv.calls import CliCall
 from flaredb.cli.table.cells import JSON, other_zone
 from flaredb.cli.table.spelling import Spelling
 from flaredb.client.core.errors import CodecError
@@ -30,7 +30,7 @@ _NO_DETAILS = "what the table's class requires, if it has one: that is unknown u
 class RowChecks:
     """The checks of one import into a table that exists."""
 
-    def __init__(self, call: Call, table: StoredTable, spelling: Spelling) -> None:
+    def __init__(self, call: CliCall, table: StoredTable, spelling: Spelling) -> None:
         self._spelling = spelling
         self._call = call
         self._table = table

@@ -12,7 +12,7 @@ from flaredb.cli.exits import EXIT_DONE, EXIT_NO
 from flaredb.cli.files import exact_json
 from flaredb.cli.files.flaws import BadLine, Notes
 from flaredb.cli.files.names import EXPIRES, columns_named, unescaped
-from flaredb.cli.kv.calls import Call
+from flaredb.cli.kv.calls import CliCall
 from flaredb.cli.table.cells import AS_JSON, Cells
 from flaredb.cli.table.file_rows import Choices, FileRows
 from flaredb.cli.table.opening import VERSION, opened, table_command
@@ -37,7 +37,7 @@ _MISTAKES = ("missing", "form")
 @click.argument("name")
 @click.argument("words", metavar="FIELD=VALUE...", nargs=-1, required=True)
 @click.option("--if-absent", is_flag=True, help="only if no row has the key; else exit status 3")
-async def put(call: Call, name: str, words: tuple[str, ...], if_absent: bool, view: bytes | None) -> int:
+async def put(call: CliCall, name: str, words: tuple[str, ...], if_absent: bool, view: bytes | None) -> int:
     """Change fields of one row, or add a row. Indexes are maintained.
 
     \b
@@ -97,7 +97,7 @@ def _cells(table: StoredTable, words: Sequence[str]) -> dict[str, str]:
 @table_command("delete", command_class=TakesNegativeNumbers)
 @click.argument("name")
 @click.argument("key", metavar="VALUE...", nargs=-1, required=True)
-async def delete(call: Call, name: str, key: tuple[str, ...], view: bytes | None) -> int:
+async def delete(call: CliCall, name: str, key: tuple[str, ...], view: bytes | None) -> int:
     """Delete a row and its index entries: one VALUE for each field of the key. Exit status 3 if there is none."""
 
     async def work(txn: Any) -> bool:
@@ -123,7 +123,7 @@ async def delete(call: Call, name: str, key: tuple[str, ...], view: bytes | None
 @table_command("drop")
 @click.argument("name")
 @click.option("--yes", is_flag=True, help="do not ask")
-async def drop(call: Call, name: str, yes: bool, view: bytes | None) -> None:
+async def drop(call: CliCall, name: str, yes: bool, view: bytes | None) -> None:
     """Remove a table with its rows and indexes. It asks first, unless you give --yes.
 
     A program that writes to the table afterwards creates it again.

@@ -15,7 +15,7 @@ from typing import Any
 from flaredb.client.core.limits import Timeout
 from flaredb.client.core.one_request import UNDECIDED, Ended, OneRequest
 from flaredb.client.core.steps import AskTxnStore
-from flaredb.client.runtime.io_thread import Call, DirectPath, IoThread
+from flaredb.client.runtime.io_thread import DirectPath, IoThread, SubmittedPlan
 from flaredb.client.runtime.runner import Runner
 from flaredb.model.outcomes import FAILURES, ResponseLost
 from flaredb.rpc.direct_links import UNSENT
@@ -60,7 +60,7 @@ def _may_begin[T](runner: Runner, thread: IoThread, path: DirectPath, request: O
 
 def _write[T](
     runner: Runner, thread: IoThread, path: DirectPath, request: OneRequest[T], step: AskTxnStore, timeout: Timeout
-) -> tuple[Any, Call | None]:
+) -> tuple[Any, SubmittedPlan | None]:
     """Returns a response that settles the write, or UNSENT, or None; and its call, if an I/O thread has taken that.
 
     Before the request leaves, there is a call that goes on as if the response were lost. Whoever takes its plan

@@ -24,7 +24,7 @@ from flaredb.client.runtime import green_threads, thread_context
 from flaredb.client.runtime.clock import now_s
 from flaredb.client.runtime.collector import collecting
 from flaredb.client.runtime.forks import fork_error
-from flaredb.client.runtime.io_thread import CLOSE_DEADLINE_S, Call, IoThread, unknown_outcome
+from flaredb.client.runtime.io_thread import CLOSE_DEADLINE_S, IoThread, SubmittedPlan, unknown_outcome
 from flaredb.client.runtime.plan_driver import closed_error
 from flaredb.client.runtime.poll_loop import start_thread
 
@@ -72,13 +72,13 @@ class Runner:
         self._fallbacks: dict[IoThread, Callable[[], bool]] = {}
         """Those that have not ended, each with a function that tells whether it takes new calls."""
 
-        self.in_flight: dict[Call, None] = {}
+        self.in_flight: dict[SubmittedPlan, None] = {}
         """The writes that their callers are sending. Any of the threads takes one over that is given up."""
 
-        self.current: ContextVar[Call | None] = ContextVar("flaredb_call", default=None)
+        self.current: ContextVar[SubmittedPlan | None] = ContextVar("flaredb_call", default=None)
         """The call that a thread is in. A thread that works for a recipe has its caller's."""
 
-        self._waiting: set[Call] = set()
+        self._waiting: set[SubmittedPlan] = set()
         self._checks_at_once = 1
         self._is_closed = False
 
@@ -109,18 +109,18 @@ class Runner:
         """The I/O thread, unless a fallback is running too, or the caller is one of them."""
         return None if self._fallbacks or thread_context.current.get() is not None else self._thread
 
-    def new_call(self, plan: Plan[Any]) -> Call:
+    def new_call(self, plan: Plan[Any]) -> SubmittedPlan:
         """A call that is offered to no thread yet."""
-        return Call(plan, self._new_lock(), self.outer_call())
+        return SubmittedPlan(plan, self._new_lock(), self.outer_call())
 
-    def outer_call(self) -> Call | None:
+    def outer_call(self) -> SubmittedPlan | None:
         """The call that this thread has interrupted, if it is in a signal handler or a finalizer."""
         call = self.current.get()
         while call is not None and (call.is_over or call.is_given_up):  # an exception may have left it in ``current``
             call = call.outer
         return call
 
-    def finish(self, call: Call, timeout: Timeout) -> None:
+    def finish(self, call: SubmittedPlan, timeout: Timeout) -> None:
         """Have an I/O thread settle a call that is in flight, and wait for that. Errors: UndeterminedError."""
         try:
             if call.unstarted:
@@ -135,7 +135,7 @@ class Runner:
 
     def begin[T](self, plan: Plan[T], timeout: Timeout) -> Pending[T]:
         """Start a plan that goes on while its caller does something else, even if that is interrupted."""
-        call = Call(plan, self._new_lock())
+        call = SubmittedPlan(plan, self._new_lock())
         self._offer(call, False)
         return Pending(self, call, timeout)
 
@@ -155,7 +155,7 @@ class Runner:
         for thread in (*self._threads.copy().values(), *self._fallbacks.copy()):
             thread.close()
 
-    def wait(self, call: Call, timeout: Timeout, is_pinned: bool = False) -> None:
+    def wait(self, call: SubmittedPlan, timeout: Timeout, is_pinned: bool = False) -> None:
         """Wait until the call is over. Errors: ClientError if its thread has ended, or is blocked past the deadline."""
         try:
             self._waiting.add(call)
@@ -168,7 +168,7 @@ class Runner:
         self._checks_at_once = checks = min(max(len(self._waiting) // CHECKING_CALLERS, 1), CHECKS_AT_ONCE_MAX)
         return checks
 
-    def _wait(self, call: Call, timeout: Timeout, is_pinned: bool) -> None:
+    def _wait(self, call: SubmittedPlan, timeout: Timeout, is_pinned: bool) -> None:
         due_s = now_s() + (self._core.options.timeout_ms / 1000 if timeout is None else in_seconds(timeout))
         missed = 0
         while not call.is_over:
@@ -196,7 +196,7 @@ class Runner:
                         raise unknown_outcome(_BLOCKED)
                     call.set_exception(TimeoutError(_BLOCKED))
 
-    def _offer(self, call: Call, is_pinned: bool, blocked: IoThread | None = None) -> None:
+    def _offer(self, call: SubmittedPlan, is_pinned: bool, blocked: IoThread | None = None) -> None:
         thread, here = self._thread, thread_context.current.get()
         if thread is None or thread.has_ended or self._is_alone():
             thread = self._running_thread()
@@ -242,7 +242,7 @@ class Runner:
         self._thread = thread
         return thread
 
-    def _fall_back(self, call: Call, blocked: IoThread | None) -> None:
+    def _fall_back(self, call: SubmittedPlan, blocked: IoThread | None) -> None:
         """Run a call on a new fallback. Later calls share it until the blocked thread reads its queue again."""
         if self._is_closed:
             raise closed_error()
@@ -274,7 +274,7 @@ class Runner:
 class Pending[T]:
     """A plan that has been started."""
 
-    def __init__(self, runner: Runner, call: Call, timeout: Timeout) -> None:
+    def __init__(self, runner: Runner, call: SubmittedPlan, timeout: Timeout) -> None:
         self._runner = runner
         self._call = call
         self._timeout = timeout

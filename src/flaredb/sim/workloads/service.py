@@ -37,7 +37,7 @@ class Post:
 
 
 @dataclass(slots=True)
-class Call:
+class ServiceCall:
     """One call of the service."""
 
     kind: str
@@ -91,9 +91,9 @@ class Worker(Process):
 
     async def call(
         self, kind: str, limit_s: float | None = None, work: Callable[[], Awaitable[Any]] | None = None
-    ) -> Call:
+    ) -> ServiceCall:
         """Make and record one call: ``work``, or the method that is named like its kind."""
-        call = Call(kind, self.loop.now_us)
+        call = ServiceCall(kind, self.loop.now_us)
         self._service.calls.append(call)
         try:
             async with asyncio.timeout(limit_s):
@@ -172,7 +172,7 @@ class Service:
     def __init__(self, cluster: SimCluster, workers: int, costs: Costs, timeout_s: float | None = None) -> None:
         self.cluster, self.timeout_s = cluster, timeout_s
         self._world, self._rng = cluster.world, cluster.world.rng("service")
-        self.calls: list[Call] = []
+        self.calls: list[ServiceCall] = []
         self.workers = [Worker(self, f"app{number}", costs) for number in range(workers)]
         self.is_stopped, self.has_admission = False, True
         self.speed = 1.0
