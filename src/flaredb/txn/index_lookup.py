@@ -1,6 +1,27 @@
-"""What a lookup asks for: the first entries of several ranges in one order, and the rows that they name.
+"""An index lookup: one request for the first entries of several ranges of an index, and for the rows that they name.
 
-It is sent as a MessagePack array. A store refuses more fields than it knows. See docs/design/tables.md#lookups.
+Take the first 3 posts of ann and bob, by an index on (author, time). Keys are simplified:
+
+    range with the prefix "ann/":   ann/1 -> p7    ann/4 -> p2    ann/6 -> p5
+    range with the prefix "bob/":   bob/2 -> p9    bob/5 -> p3
+    rows with the prefix "row/":    row/p2    row/p3    row/p5    row/p7    row/p9
+
+The store takes three steps (lookup_reads.py):
+
+1. It merges the ranges. An **entry** is a pair in one of them, and what follows its range's prefix orders it. That
+   gives ann/1, bob/2, ann/4, bob/5, and so on.
+2. It returns one entry less than the limit, here ann/1 and bob/2, and then the **stops**: the next entry of each range,
+   here ann/4 and bob/5. The first stop completes the result. A range without a stop has ended.
+3. It **follows** the wanted entries: the row prefix and an entry's value make the key of a row, which it reads too.
+   Here these are row/p7, row/p9 and row/p2. A page does not follow the entries before its offset.
+
+Invariants:
+
+- Each range is known completely up to its stop. So the client can cache it, and merge it with other regions' ranges.
+- A row that the response lacks may still exist, for example in another region. The client then gets it itself.
+
+The request is sent as a MessagePack array, and a store refuses more fields than it knows.
+See docs/design/tables.md#lookups for the rejected alternatives.
 """
 
 from __future__ import annotations
@@ -15,7 +36,7 @@ RANGES_MAX, ENTRIES_MAX = 256, 4_096
 """Of one request."""
 
 REMEMBERED_RANGES_MAX = 32
-"""Of one without a timestamp."""
+"""Of one without a timestamp, whose ranges the store must remember (store/txn/single_gets.py)."""
 
 PrefixedRange = tuple[bytes, bytes, bytes]
 """The prefix that all keys of a range begin with, and the range's bounds [low, high)."""
@@ -36,6 +57,7 @@ class IndexLookup(Struct, frozen=True, array_like=True, forbid_unknown_fields=Tr
     row_prefix: bytes = b""
     """An entry names the row whose key is this and the entry's value."""
     skipped: int = 0
+    """The offset of a page: so many of the first entries are not followed."""
     followed: int = 0
     """The rows of so many entries are wanted, after the first ``skipped``."""
 
@@ -53,7 +75,8 @@ class IndexLookup(Struct, frozen=True, array_like=True, forbid_unknown_fields=Tr
         return bisect_right(self.ranges, key, key=_LOW) - 1
 
     def passed(self, stops: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
-        """The part of each range that was read, if these entries are the last that were read of theirs."""
+        """The part of each range up to and including its stop; the whole range if it has none. ``stops``: their
+        keys."""
         parts = [(low, high) for _, low, high in self.ranges]
         for key in stops:
             low, high = parts[at := self.range_of(key)]

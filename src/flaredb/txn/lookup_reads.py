@@ -1,4 +1,4 @@
-"""Answers a lookup: merges the entries of its ranges, and follows them to their rows (docs/design/tables.md#lookups).
+"""Answers an index lookup (index_lookup.py): merges the entries of its ranges, and follows them to their rows.
 
 Both are ordinary reads, which see locks, range deletes and expiry as all others do.
 """

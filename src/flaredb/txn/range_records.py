@@ -1,7 +1,7 @@
-"""What a region knows about whole ranges of keys: their locks and their tombstones (docs/design/txn.md#ranges).
+"""Range records: the range locks, range tombstones and fences that a region keeps beside its rows.
 
 All bounds here are encoded keys, or END. A region's RangeRecords never change: each change makes new ones, so a long
-read keeps those of its moment.
+read keeps those of its moment. See docs/design/txn.md#ranges.
 """
 
 from __future__ import annotations

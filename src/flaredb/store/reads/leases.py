@@ -15,7 +15,8 @@ below zero can mean that the client's clock has stood still, so that proves noth
 
 The proof covers the rows, but no time that the store learns after c. So a request loses its stamp if it is parked, or
 is decided at a timestamp that the store chooses. Values expire by a time from before the lease (txn/expiring.py).
-A list tells its client how long the lease goes on, and the client drops a response that arrives later (reach.py).
+An index lookup tells its client how long the lease goes on, and the client drops a response that arrives later
+(reach.py).
 See docs/design/leaders.md#leases.
 """
 

@@ -1,20 +1,9 @@
-"""Index lookups at one timestamp: each region merges its ranges of entries, and follows them to the rows that it has.
+"""Sends an index lookup (txn/index_lookup.py) at one timestamp to the regions of its ranges, and merges the results.
 
-Take the first 3 posts of ann and bob, by an index on (author, time). Keys are simplified, and posts are in "row/":
-
-    range with the prefix "ann/":   ann/1 -> p7    ann/4 -> p2    ann/6 -> p5
-    range with the prefix "bob/":   bob/2 -> p9    bob/5 -> p3
-
-- An **entry** is a pair in one of the ranges, such as ann/1 -> p7. Its value names a row, here row/p7.
-- A **prefix** is what all keys of a range begin with. The rest of the keys orders the lookup: ann/1, bob/2, ann/4.
-- An entry is **followed** if its row is read too. A page follows its own entries, but not those before its offset.
-- The **stops** are the entries at which a store has left each range. It passes one entry less than the limit, so it
-  answers with ann/1 and bob/2, and then with the stops ann/4 and bob/5. The first stop completes the lookup. Up to its
-  stop each range is known, so it can be cached, or merged with those of other regions. One without a stop has ended.
-- The **extra key** is read in the same request if it lies in the region. A table asks for its definition that way.
+The **extra key** is read in the same request if it lies in the region. A table asks for its definition that way.
 
 A lookup only saves requests. What it cannot tell, because of a lock for example, or on TiKV, its caller
-reads by plain scans and gets. See docs/design/tables.md#lookups.
+reads by plain scans and gets.
 """
 
 from __future__ import annotations
