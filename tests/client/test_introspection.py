@@ -130,8 +130,9 @@ def test_hints_name_the_real_classes(package):
     assert (typing.get_origin(work), typing.get_args(work)[0]) == (Callable, [package.Transaction])
 
 
+@pytest.mark.thorough
 def test_views_of_raw_data_load_no_transactions():
     program = "import flaredb, sys; flaredb.connect, flaredb.TypedClient; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=HANG_S).split()
     assert "flaredb.client.interface" in loaded
     assert "flaredb.client.core.txn.operations" not in loaded
