@@ -17,7 +17,7 @@ from flaredb.wire.roll_call import Report
 
 pytestmark = pytest.mark.thorough
 
-GROUPED, CHECK_HEALTH = facts_page.grouped_regions, gather.check_health
+ENCODED, CHECK_HEALTH = facts_page.encoded_regions, gather.check_health
 UNSERVED, FALSE_ALARM = "a client is not served", "flaredb status (still )?fails"
 OVERLOOKED = f"{UNSERVED}|flaredb status overlooks"
 FAILURE_OF, CALL, MEMBER_TARGETS = addresses.failure_of, leader.RollCaller.call, plan.member_targets
@@ -69,7 +69,7 @@ BUGS = {
     "readiness is skipped": (
         "lag",
         UNSERVED,
-        (facts_page, "grouped_regions", lambda records, lacking, _, named: GROUPED(records, lacking, {}, named)),
+        (facts_page, "encoded_regions", lambda records, lacking, _, named: ENCODED(records, lacking, {}, named)),
     ),
     "two members are enough": ("removed_member", UNSERVED, (promise, "lacks_third_member", lambda _: False)),
     "a refused connection means a dead store": (

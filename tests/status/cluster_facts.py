@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from flaredb.server.pd.pages.region_facts import encoded_regions
 from flaredb.status.facts import ClusterFacts, Move, RegionFacts, StoreFacts
 from flaredb.status.pd_http import Pd, PdRefused
 
@@ -28,6 +29,10 @@ def cluster(
     **more: object,
 ) -> ClusterFacts:
     return replace(ClusterFacts(stores, regions), **more)  # type: ignore[arg-type]
+
+
+async def grouped_regions(*arguments: Any) -> list[RegionFacts]:
+    return msgspec.json.decode(await encoded_regions(*arguments), type=list[RegionFacts])
 
 
 class CannedPd(Pd):

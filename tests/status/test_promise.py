@@ -11,7 +11,6 @@ import pytest
 from flaredb.model.cluster import StoreHealth
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.server.pd.pages.facts import store_facts, unready_by_heartbeat
-from flaredb.server.pd.pages.region_facts import grouped_regions
 from flaredb.server.roll_call.attendance import attendance_of
 from flaredb.server.roll_call.leader import Outcome
 from flaredb.status import gather, store_pages
@@ -22,7 +21,7 @@ from flaredb.status.verdict import advice, judge
 from flaredb.wire.roll_call import Failure, Report, ServerId, Target
 from tests.pd import helpers
 from tests.server.scheduling_fake import status
-from tests.status.cluster_facts import CannedPd, cluster, region, store
+from tests.status.cluster_facts import CannedPd, cluster, grouped_regions, region, store
 
 
 def target(server, *, is_member=False, is_peer=False, setting=""):

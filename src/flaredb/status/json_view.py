@@ -20,8 +20,8 @@ from flaredb.status.zones import drain_warnings
 
 def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
     """The whole result. Names carry their units. ``facts`` is None if PD did not answer."""
-    counts = verdict.counts
-    warnings = {} if facts is None else drain_warnings(facts, verdict.gone)
+    facts, counts = facts or ClusterFacts((), ()), verdict.counts
+    warnings = drain_warnings(facts, verdict.gone)
     return {
         "verdict": verdict.level.name.lower(),
         "sentence": verdict.sentence,
@@ -42,21 +42,21 @@ def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
             "regions": verdict.moving,
             "sentence": verdict.moving_sentence,
             "remaining_s": None if verdict.remaining_s is None else round(verdict.remaining_s, 1),
-            "operators": [] if facts is None else [asdict(move) for move in facts.moves],
+            "operators": [asdict(move) for move in facts.moves],
         },
         "pd": {
             "survives": verdict.pd_sentence,
-            "members": [] if facts is None else [_member(member) for member in facts.pd_members],
+            "members": [_member(member) for member in facts.pd_members],
         },
-        "backups": {"sentence": verdict.backup_sentence, **asdict((facts or ClusterFacts((), ())).backups)},
-        "late_holds": [] if facts is None else [hold._asdict() for hold in facts.holds if hold.is_late],
+        "backups": {"sentence": verdict.backup_sentence, **asdict(facts.backups)},
+        "late_holds": [hold._asdict() for hold in facts.holds if hold.is_late],
         "notes": list(verdict.notes),
-        "untried_addresses": [] if facts is None else list(facts.untried_addresses),
-        "stores": [] if facts is None else [_store(store, verdict, warnings) for store in facts.stores],
-        "wrong_clocks": [] if facts is None else [asdict(clock) for clock in facts.wrong_clocks],
-        "timestamps_ahead_seconds": 0 if facts is None else facts.timestamps_ahead_s,
-        "damage": [] if facts is None else [each._asdict() for each in facts.damage],
-        "machines": [] if facts is None else [_machine(row) for row in machine_rows(facts, verdict, {})],
+        "untried_addresses": list(facts.untried_addresses),
+        "stores": [_store(store, verdict, warnings) for store in facts.stores],
+        "wrong_clocks": [asdict(clock) for clock in facts.wrong_clocks],
+        "timestamps_ahead_seconds": facts.timestamps_ahead_s,
+        "damage": [each._asdict() for each in facts.damage],
+        "machines": [_machine(row) for row in machine_rows(facts, verdict, {})],
     }
 
 

@@ -1,6 +1,7 @@
 """PD's record of health: what it has, and that grouping the regions changes no verdict."""
 
 import asyncio
+import gc
 from dataclasses import replace
 from random import Random
 
@@ -13,7 +14,7 @@ from flaredb.pd.cluster.messages import GcBarrier, GcState
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.schedule_messages import OperatorStatus
 from flaredb.server.pd.pages import facts as page
-from flaredb.server.pd.pages.region_facts import SLICE, grouped_regions, unowned_keys
+from flaredb.server.pd.pages.region_facts import SLICE, encoded_regions, unowned_keys
 from flaredb.server.roll_call.attendance import Attendance
 from flaredb.status.facts import NEVER_S, Move, Reach, RegionFacts
 from flaredb.status.json_view import json_view
@@ -23,6 +24,7 @@ from tests.pd.helpers import WALL_MS, region, store
 from tests.server.pd_rig import running_pd
 from tests.server.scheduling_fake import operator, status
 from tests.status import cluster_facts
+from tests.status.cluster_facts import grouped_regions
 
 NOW_S = WALL_MS / 1_000
 V, L, IN, OUT = PeerRole.VOTER, PeerRole.LEARNER, PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER
@@ -62,6 +64,20 @@ async def test_the_roll_call_names_replicas_that_are_missing_or_behind():
         (6, 1, set(), {2}),
         (5, 1, set(), set()),
     ]
+
+
+async def test_regions_in_trouble_leave_the_garbage_collector_no_work():
+    records = [record(key, {1: V, 2: V, 3: V}, 1, down=[2]) for key in range(1, 20 * SLICE)]
+    encoding, containers = asyncio.create_task(encoded_regions(records, {}, {}, ())), []
+    gc.disable()
+    try:
+        while not encoding.done():
+            containers.append(gc.get_count()[0])
+            await asyncio.sleep(0)
+    finally:
+        gc.enable()
+    assert len(containers) > 20
+    assert max(containers) - containers[0] < 10 * SLICE
 
 
 @pytest.mark.parametrize("seed", range(150))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -21,7 +20,7 @@ from flaredb.server.pd.pages.api import PdApi
 from flaredb.server.pd.pages.bodies import limit
 from flaredb.server.pd.pages.clocks import wrong_clocks
 from flaredb.server.pd.pages.holds import current_holds
-from flaredb.server.pd.pages.region_facts import grouped_regions, slices, unowned_keys
+from flaredb.server.pd.pages.region_facts import encoded_regions, slices, unowned_keys
 from flaredb.server.pd.pages.roll_call import RollCallPages
 from flaredb.server.pd.pages.shapes import size_mib
 from flaredb.server.pd.pages.stores import store_statuses
@@ -61,11 +60,10 @@ class FactsPages:
     async def show(self, request: web.Request) -> web.Response:
         """ClusterFacts. With ?recent the roll call trusts what has lately worked; ?region= stays out of the groups."""
         facts = await self._facts("recent" in request.query, limit(request, 0, ID_MAX, "region"))
-        parts = [msgspec.json.encode(some)[1:-1] async for some in slices(facts.regions)]
-        regions: Any = msgspec.Raw(b"[%b]" % b",".join(parts))  # there are many while a store is away
-        return web.Response(body=msgspec.json.encode(replace(facts, regions=regions)), content_type="application/json")
+        return web.Response(body=msgspec.json.encode(facts), content_type="application/json")
 
     async def _facts(self, trusts_recent: bool, region_id: int) -> ClusterFacts:
+        """The record, whose regions are encoded already."""
         api = self._api
         if api.core.bootstrapped_at_ms is None:
             waits_for, foreign = api.core.waits_for, api.foreign_cluster()
@@ -89,7 +87,7 @@ class FactsPages:
         named = {region_id, *(move.region_id for move in moves)}.union(*(store.stuck_regions for store in stores))
         damaged = still_damaged(api.core.damage)  # a damaged replica is not sound, but it still votes
         lacking = {store_id: ids for store_id, ids in found.lacking.items() if store_id not in damaged}
-        regions = await grouped_regions(records, lacking, found.behind, named)
+        regions: Any = await encoded_regions(records, lacking, found.behind, named)
 
         core, clocks = api.core, api.clocks()
         schedule, replication = core.settings.schedule, core.settings.replication
@@ -97,7 +95,7 @@ class FactsPages:
         return ClusterFacts(
             cluster_id=core.cluster_id,
             stores=tuple(sorted(stores, key=lambda store: store.id)),
-            regions=tuple(regions),
+            regions=regions,
             unowned=unowned,
             moves=moves,
             ended_s_ago=tuple(ended_ages(ended, now_s)),

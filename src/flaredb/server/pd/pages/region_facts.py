@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+
+import msgspec
 
 from flaredb.model.notation import readable_key
 from flaredb.model.region import PeerRole
@@ -35,32 +38,41 @@ async def unowned_keys(records: Sequence[RegionRecord]) -> str:
     return f"from {readable_key(end, bound=True)} on" if end else ""
 
 
-async def grouped_regions(
+async def encoded_regions(
     records: Sequence[RegionRecord], lacking: RegionsByStore, behind: RegionsByStore, named: Collection[int]
-) -> list[RegionFacts]:
-    """One item for all healthy regions with the same stores and leader, and one for each other or ``named`` region."""
+) -> msgspec.Raw:
+    """The JSON of ClusterFacts.regions. Each region that is not healthy, or is ``named``, is a group of its own.
+
+    There can be as many groups as regions. So keys are texts, and the facts of a slice are encoded at once: thousands
+    of lasting containers would start a full run of Python's garbage collector, which cannot be sliced.
+    """
     alone = set(named).union(*lacking.values(), *behind.values())
-    groups: dict[tuple[int, ...], list[RegionRecord]] = {}
+    lowest: dict[str, RegionRecord] = {}
+    counts: Counter[str] = Counter()
     async for some in slices(records):
         for record in some:
-            groups.setdefault(_group_key(record, alone), []).append(record)
-    found: list[RegionFacts] = []
-    async for some_groups in slices(list(groups.values())):
-        found += (_region_facts(group, lacking, behind) for group in some_groups)
-    return found
+            key = _group_key(record, alone)
+            counts[key] += 1
+            if key not in lowest or record.region.id < lowest[key].region.id:
+                lowest[key] = record
+    parts = []
+    async for keys in slices(list(counts)):
+        groups = [_region_facts(lowest[key], counts[key], lacking, behind) for key in keys]
+        parts.append(msgspec.json.encode(groups)[1:-1])
+    return msgspec.Raw(b"[%b]" % b",".join(parts))
 
 
-def _group_key(record: RegionRecord, alone: Collection[int]) -> tuple[int, ...]:
+def _group_key(record: RegionRecord, alone: Collection[int]) -> str:
     region, leader = record.region, record.leader
     voters = sorted([peer.store_id for peer in region.peers if peer.role == PeerRole.VOTER])
     is_changing = len(voters) < len(region.peers)
     if leader is None or record.down_peers or record.pending_peers or is_changing or region.id in alone:
-        return (region.id,)
-    return (leader.store_id, *voters)
+        return f"region {region.id}"
+    return f"{leader.store_id} leads {voters}"
 
 
-def _region_facts(group: Sequence[RegionRecord], lacking: RegionsByStore, behind: RegionsByStore) -> RegionFacts:
-    record, region = group[0], group[0].region
+def _region_facts(record: RegionRecord, count: int, lacking: RegionsByStore, behind: RegionsByStore) -> RegionFacts:
+    region = record.region
 
     def stores_with(*roles: PeerRole) -> tuple[int, ...]:
         return tuple(sorted(peer.store_id for peer in region.peers if peer.role in roles))
@@ -70,8 +82,8 @@ def _region_facts(group: Sequence[RegionRecord], lacking: RegionsByStore, behind
 
     is_joint = stores_with(PeerRole.INCOMING_VOTER, PeerRole.DEMOTING_VOTER)
     return RegionFacts(
-        id=min([each.region.id for each in group]),
-        count=len(group),
+        id=region.id,
+        count=count,
         voters=stores_with(PeerRole.VOTER, PeerRole.INCOMING_VOTER),
         voters_before=stores_with(PeerRole.VOTER, PeerRole.DEMOTING_VOTER) if is_joint else (),
         learners=stores_with(PeerRole.LEARNER),
