@@ -15,7 +15,7 @@ from flaredb.errors import NotSupportedError, WatchLostError, WrongLoopError
 from flaredb.recipes.threads import Db, Event, check_client, is_set_within
 
 if TYPE_CHECKING:
-    from flaredb.client.interface.plans import CommitEvent
+    from flaredb.client.interface.events import CommitEvent
 
 Txn = Transaction | TypedTransaction[Any, Any]
 DbOrView = Db | View[Any, Any]

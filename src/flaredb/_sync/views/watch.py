@@ -95,7 +95,7 @@ class TypedWatch(Iterator[TypedEvent[K, V]]):
         return TypedCommitted(replace(self._interrupted, events=rest), self._coding)
 
     def _was_reported(self, event: Any) -> bool:
-        from flaredb.client.interface.plans import position_of  # programs that do not watch start without it
+        from flaredb.client.interface.events import position_of  # programs that do not watch start without it
 
         return bool(self._reported) and event.position <= position_of(self._reported)[1]
 

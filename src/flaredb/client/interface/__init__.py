@@ -9,6 +9,7 @@ program loads only what it uses:
     aio_transactions  the classes of transactions, for the layers that a database itself imports
     aio_clients       single calls on a database or raw client that have no public form
     plans             what is needed to write a plan that runs inside one transaction
+    events            the changes that a watch reports
     threads           waits of synchronous code
     tracing           wrappers that make spans of calls
 

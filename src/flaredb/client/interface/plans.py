@@ -3,7 +3,6 @@
 from flaredb.client.core.scan_spec import KEYS_ONLY
 from flaredb.client.core.txn import first_entries
 from flaredb.client.core.txn.commit.outside_writes import repeatable
-from flaredb.client.core.txn.events import CommitEvent, position_of
 from flaredb.client.core.txn.guesses import Guess
 from flaredb.client.core.txn.merged_scans import Merge, first_reads, together
 from flaredb.client.core.txn.operations import TxnOperations
@@ -27,7 +26,4 @@ __all__ = [  # noqa: RUF022
     "PAIR_OVERHEAD_BYTES",
     "WriteBuffer",
     "repeatable",
-    # The changes that a watch reports.
-    "CommitEvent",
-    "position_of",
 ]
