@@ -8,13 +8,13 @@ from flaredb.status.facts import ClusterFacts
 from flaredb.status.words import named
 
 
-def policy_troubles(facts: ClusterFacts) -> Iterator[str]:
+def rule_set_troubles(facts: ClusterFacts) -> Iterator[str]:
     """For each conflict, a part of the verdict's sentence."""
     for name, store_ids in facts.policy_conflicts:
         yield f"PD's {name.replace('-', ' ')} conflict with those of {named('store', store_ids)}"
 
 
-def policy_notes(facts: ClusterFacts) -> Iterator[str]:
+def rule_set_notes(facts: ClusterFacts) -> Iterator[str]:
     """The cause of the conflicts, and what ends them."""
     if facts.policy_conflicts:
         store_id = facts.policy_conflicts[0][1][0]
