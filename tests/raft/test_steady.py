@@ -13,10 +13,6 @@ from .twins import run, with_bug
 SHORTCUTS = {name for name in vars(SteadyNode) if not name.startswith("_")}
 
 BUGS = [
-    ("beat_steady", "if is_slow else 0", "if not is_slow else 0"),
-    ("beat_steady", "raft.lease_clock.now", "raft.lease_clock.now + 1"),
-    ("beat_steady", "pr.matched != commit", "False"),
-    ("beat_steady", "or raft.read_only.pending_read_index", ""),
     ("hear_leader", "raft.ticks_since_leader = 0", ""),
     ("hear_leader", "or self._records", ""),
     ("hear_leader", "or raft.pending_request_snapshot", ""),
@@ -45,7 +41,7 @@ def test_twins_agree_under_faults_snapshots_and_changes_of_leader_and_members(se
     taken = Counter()
     for seed in seeds:
         run(seed, taken)
-    shortcuts = {*SHORTCUTS, "slow beat_steady"} - {"take_committed"}  # Readys use that too
+    shortcuts = SHORTCUTS - {"take_committed"}  # Readys use that too
     wanted = [(name, how) for name in shortcuts for how in (True, False, "with other members")]
     assert min(taken[each] for each in (*wanted, ("lease", True), ("snapshot", True))) >= 10, taken
 

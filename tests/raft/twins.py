@@ -183,18 +183,6 @@ class Twins:
         if postpones:
             self.call("postpone_heartbeat")
 
-    def tick(self, is_slow):
-        heartbeat = self.steady.node.beat_steady(is_slow)
-        if not self._count("slow beat_steady" if is_slow else "beat_steady", heartbeat is not None):
-            self.call("tick")
-            return
-        receivers, term, now, commit = heartbeat
-        self._sends_at_once([Message(HEARTBEAT, to, self.id, term, 0, now, [], commit) for to in receivers], "tick")
-        self.steady.call("tick")
-        raft = self.general.node.raft
-        if is_slow and raft.election_timeout >= 5 * raft.heartbeat_timeout:
-            raft.heartbeat_elapsed -= raft.heartbeat_timeout  # the one intended difference (docs/design/cores.md)
-
     def take(self, m):
         node, is_done = self.steady.node, False
         if m.msg_type is APPEND and len(m.entries) == 1 and m.term == m.log_term:
@@ -308,7 +296,7 @@ def run(seed, taken):
         late[twins.id] = [*late[twins.id], *inbox[:count]][-30:]
         del inbox[:count]
         others = [(twins.propose, b"%d" % step, rng.random() < 0.3)] * rng.choice((0, 0, 1, 1, 2)) * (step % 200 < 80)
-        others += [(twins.tick, rng.random() < 0.5)] * (rng.random() < 0.3)
+        others += [(twins.call, "tick")] * (rng.random() < 0.3)
         others += [(_disturb, rng, twins, step)] * (rng.random() < 0.08)
         for other in others:
             inputs.insert(rng.randrange(len(inputs) + 1), other)

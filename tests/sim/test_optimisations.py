@@ -57,7 +57,6 @@ USES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "steady_proposals": (Outbox, "add_appends", called),
     "steady_appends": (SteadyNode, "hear_append", succeeded),
     "steady_readys": (ReadyStep, "stage_steady", succeeded),
-    "steady_heartbeats": (Outbox, "add_heartbeats", called),
     "steady_responses": (incoming, "respond", lambda _, _peer, beat, *_more: not beat.hibernate),
     "unsynced_apply": (RaftLog, "_applicable_to", lambda index, log: index > log.persisted),
     "early_messages": (EarlyMessages, "take", succeeded),

@@ -82,12 +82,8 @@ def postpone_heartbeat(r: Raft) -> None:
     for to, pr in r.prs.progress.items():
         if to != me and (pr.matched + 1 != tail_index or pr.next_idx <= tail_index or pr.state is not _REPLICATE):
             return
-    r.heartbeat_elapsed = postponed_elapsed(r)
-
-
-def postponed_elapsed(r: Raft) -> int:
-    """The ``heartbeat_elapsed`` that leaves two intervals until the next heartbeat, or one if elections come soon."""
-    return -r.heartbeat_timeout if 5 * r.heartbeat_timeout <= r.election_timeout else 0
+    # This leaves two intervals until the next heartbeat, or one if elections come soon.
+    r.heartbeat_elapsed = -r.heartbeat_timeout if 5 * r.heartbeat_timeout <= r.election_timeout else 0
 
 
 def _check_quorum(r: Raft) -> None:

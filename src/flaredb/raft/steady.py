@@ -22,9 +22,6 @@ _REPLICATE: Final = ProgressState.Replicate
 Append = tuple[Iterable[int], int, int, int]
 """MsgAppends of one entry, which is of the same term as the entry before it: (receivers, term, its index, commit)."""
 
-Heartbeat = tuple[Iterable[int], int, int, int]
-"""MsgHeartbeats that confirm no read: (receivers, term, the leader's time, commit)."""
-
 Ack = tuple[int, int, int, int]
 """A MsgAppendResponse that accepts: (to, term, index, commit)."""
 
@@ -60,36 +57,6 @@ class SteadyNode(NodeView):
     _records: list[Record]
     _since_index: int
     _unsynced_vote: int
-
-    def beat_steady(self, is_slow: bool) -> Heartbeat | None:
-        """Right before a tick: the heartbeats that are due in it, if all members have all of the log and it is
-        committed. The caller sends them at once. None leaves them to the tick.
-
-        ``is_slow``: the next ones are postponed as after an entry.
-        """
-        raft = self.raft
-        log, me = raft.raft_log, raft.id
-        commit = log.committed
-        if (
-            raft.state is not _LEADER
-            or raft.heartbeat_elapsed + 1 < raft.heartbeat_timeout
-            or raft.election_elapsed + 1 >= raft.election_timeout
-            or not 0 < commit == log.tail_index
-            or raft.term != self._prev_term
-            or self._unsynced_vote
-            or raft.msgs
-            or raft.read_only.pending_read_index
-        ):
-            return None
-        others = []
-        for to, pr in raft.prs.progress.items():
-            if to != me:
-                if pr.matched != commit:
-                    return None
-                others.append(to)
-        raft.heartbeat_elapsed = (leader.postponed_elapsed(raft) if is_slow else 0) - 1
-        now = raft.ticks + 1 if raft.lease_clock is None else raft.lease_clock.now
-        return others, raft.term, now if raft.keeps_promises else 0, commit
 
     def hear_leader(self, from_: int, term: int, commit: int) -> int | None:
         """Handle a heartbeat that changes nothing and confirms no read.

@@ -33,7 +33,6 @@ from tests.raft.twins import differences, with_bug
 from tests.store.harness import CONFIG, Cluster, put, region
 
 DECLINED = {
-    (RawNode, "beat_steady"): None,
     (RawNode, "propose_steady"): None,
     (RawNode, "take_steady"): None,
     (incoming, "take_steady_message"): False,
@@ -192,7 +191,6 @@ BUGS = [
     (steady, "_take_append", "store.appended.append(flat.region_id)", "pass"),
     (steady, "_take_append", "flat.commit > committed:", "False:"),
     (Outbox, "add_appends", "index - 1, entries, commit", "index - 1, entries, 0"),
-    (Outbox, "add_heartbeats", "term, now, commit, sleeps", "term, 0, commit, sleeps"),
     (ReadyStep, "stage_steady", "storage.set_commit(commit)", ""),
     (ReadyStep, "stage_steady", "self.must_sync = True", ""),
 ]

@@ -7,7 +7,7 @@ from collections import defaultdict
 
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.raft import EntryType, Message, MessageType, SnapshotStatus
-from flaredb.raft.steady import Append, Heartbeat
+from flaredb.raft.steady import Append
 from flaredb.store.messages import SendSnapshot
 from flaredb.store.replicas.peer import Peer, Unsynced
 from flaredb.store.snapshots.outgoing import OutgoingSnapshots
@@ -62,17 +62,6 @@ class Outbox:
                         _APPEND, to, me, term, term, index - 1, entries, commit, None, None,
                     )
                 )  # fmt: skip
-
-    def add_heartbeats(self, peer: Peer, heartbeat: Heartbeat) -> None:
-        """Add the heartbeats of ``beat_steady``."""
-        receivers, term, now, commit = heartbeat
-        region, me, here, store_of = peer.region, peer.meta.id, peer.meta.store_id, peer.contacts.store_of
-        conf_ver, version, sleeps = region.epoch.conf_ver, region.epoch.version, peer.idle.wants_hibernate
-        for to in receivers:
-            if (there := store_of.get(to)) is not None:
-                to_peer: PeerId = to  # type: ignore[assignment]
-                beat = Beat(region.id, me, here, to_peer, there, conf_ver, version, False, term, now, commit, sleeps)
-                self.by_store[there].append(beat)
 
     def release(self, peer: Peer, waiting: Unsynced) -> None:
         """Add the messages that have waited for a sync. Pre: it is done."""

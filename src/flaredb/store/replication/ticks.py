@@ -25,10 +25,6 @@ def tick_replicas(store: StoreState) -> None:
     idle_ticks = store.config.idle_elections * config.election_timeout_ticks_min
     for region_id, peer in list(store.awake.items()):
         raft = peer.node.raft
-        if raft.state is _LEADER and raft.heartbeat_elapsed + 1 >= raft.heartbeat_timeout and peer.install is None:
-            heartbeat = peer.node.beat_steady(False)
-            if heartbeat is not None:
-                store.outbox.add_heartbeats(peer, heartbeat)
         if peer.install is not None:
             raft.tick_without_election()
             if peer.install.file is None:
