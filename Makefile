@@ -4,7 +4,7 @@ SECONDS ?= 600
 SERVICE_SECONDS ?= 3600
 MINUTES ?= 30
 SIM_SECONDS ?= 5
-ROUNDS ?= 5
+ROUNDS ?= 3
 # More arguments for pytest, such as a folder, a mark that narrows `make thorough`, and the clients that `make interop` must run.
 ARGS    =
 ONLY    =
@@ -123,8 +123,8 @@ proto: ## regenerate src/flaredb/wire/pb from proto/, with the oldest compiler w
 	@.venv-proto/bin/python -m pip install --quiet --disable-pip-version-check 'grpcio-tools==1.66.2' 'setuptools<81'
 	@.venv-proto/bin/python scripts/gen_proto.py
 
-bench: $(BENCH) ## FlareDB against etcd on this machine: bench/results/; about 18 minutes: ROUNDS=5
-	@$(BIN)/python -m bench --rounds $(ROUNDS)
+bench: $(BENCH) ## FlareDB against PostgreSQL, which must be installed, and etcd on this machine: ROUNDS=3
+	@$(BIN)/python -m bench workers --etcd --rounds $(ROUNDS)
 
 docs: $(DEV) ## generate the reference pages and the dashboard
 	@$(BIN)/python scripts/gen_references.py

@@ -23,9 +23,8 @@ from pathlib import Path
 
 from bench.ab import gains
 from bench.ab.switches import source_without
-from bench.comparison.compare import KEYS
 from bench.harness.flare_cluster import FlareCluster, settings_of
-from bench.harness.load.generator import Figures, Generator, Work, flare_target
+from bench.harness.load.generator import KEYS, Figures, Generator, Work, flare_target
 from bench.harness.machine import cpu_seconds
 from bench.harness.reporting import median_ratio, print_markdown, turn_order
 
@@ -90,7 +89,9 @@ def main(argv: list[str] | None = None) -> None:
     for flag, known in ("--works", [*WORKS, *TRANSFERS]), ("--off", ["each", *OPTIMISATIONS]):
         parser.add_argument(flag, type=partial(_names, known), default=(), metavar="NAMES", help=", ".join(known))
     parser.add_argument("--seed", type=int, default=1, help="of the optimisations' own workloads")
-    parser.add_argument("--rounds", type=int, help="default: 5, or 40 short ones of the optimisations' own workloads")
+    parser.add_argument(
+        "--rounds", type=int, help="default: 5, or 10 to 100 short ones of the optimisations' own workloads"
+    )
     parser.add_argument("--seconds", type=float, default=2.0)
     parser.add_argument("--warm-up", type=float, default=0.5)
     arguments = parser.parse_args(argv)
@@ -102,10 +103,8 @@ def main(argv: list[str] | None = None) -> None:
     elif arguments.before or arguments.set:
         parser.error("--off with --before or --set needs --works")
     else:
-        groups = [(name,) for name in {**gains.TIMED, **gains.GAINS}] if "each" in off else [off]
-        print_markdown(gains.timed_table(groups, arguments.seed, arguments.rounds or 40))
-        print()
-        print_markdown(gains.table(groups, arguments.seed))
+        groups = [(name,) for name in gains.GAINS] if "each" in off else [off]
+        print_markdown(gains.table(groups, arguments.seed, arguments.rounds))
 
 
 def compare(arguments: argparse.Namespace) -> None:

@@ -1,8 +1,7 @@
-"""Delays and throttles TCP connections. Unlike the links of ``bench network``, this needs no root."""
+"""Delays TCP connections. Unlike the links of ``bench network``, this needs no root."""
 
 from __future__ import annotations
 
-import math
 import socket
 import time
 from collections.abc import Iterator
@@ -14,15 +13,13 @@ from threading import Thread
 from bench.harness.demo import pause
 
 
-def _forward(source: socket.socket, target: socket.socket, delay_s: float, mbit_per_s: float) -> None:
+def _forward(source: socket.socket, target: socket.socket, delay_s: float) -> None:
     travelling: SimpleQueue[tuple[float, bytes] | None] = SimpleQueue()
 
     def receive() -> None:
-        sent_s = 0.0
         with suppress(OSError):
             while data := source.recv(1 << 16):
-                sent_s = max(sent_s, time.monotonic()) + len(data) * 8e-6 / mbit_per_s
-                travelling.put((sent_s + delay_s, data))
+                travelling.put((time.monotonic() + delay_s, data))
         travelling.put(None)
 
     Thread(target=receive, daemon=True).start()
@@ -36,16 +33,16 @@ def _forward(source: socket.socket, target: socket.socket, delay_s: float, mbit_
 
 
 @contextmanager
-def relay(address: str, round_trip_ms: float, mbit_per_s: float = math.inf) -> Iterator[str]:
+def relay(address: str, round_trip_ms: float) -> Iterator[str]:
     """An address that leads to this local one. Its clients must close before the block ends."""
     host, _, port = address.rpartition(":")
 
     class Handler(BaseRequestHandler):
         def handle(self) -> None:
             with socket.create_connection((host, int(port))) as server:
-                requests = Thread(target=_forward, args=(self.request, server, round_trip_ms / 2e3, mbit_per_s))
+                requests = Thread(target=_forward, args=(self.request, server, round_trip_ms / 2e3))
                 requests.start()
-                _forward(server, self.request, round_trip_ms / 2e3, mbit_per_s)
+                _forward(server, self.request, round_trip_ms / 2e3)
                 requests.join()
 
     with ThreadingTCPServer((host, 0), Handler) as listener:

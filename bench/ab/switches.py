@@ -11,7 +11,6 @@ from flaredb.client.core.txn.shared.txn_core import TxnCore
 from flaredb.client.txn.performer import TxnPerformer
 from flaredb.server.store import node
 from flaredb.sim.optimisations import OPTIMISATIONS, switch_client, switch_store
-from flaredb.sim.world import Patch
 from flaredb.store.store import Store
 
 _HOOK = """\
@@ -22,17 +21,6 @@ try:
 except Exception as error:  # Python would print it and go on, with everything on
     raise SystemExit(f"cannot switch optimisations off: {{error!r}}")
 """
-
-
-def all_but(off: Collection[str]) -> dict[str, bool]:
-    """Whether each optimisation is on."""
-    return {name: name not in off for name in OPTIMISATIONS}
-
-
-def patches_without(off: Collection[str]) -> list[Patch]:
-    """Unlike a run of the simulator, these lower no threshold of what stays on."""
-    is_on = all_but(off)
-    return [switch.patch for name, switch in OPTIMISATIONS.items() if switch.patch and not is_on[name]]
 
 
 def source_without(off: Collection[str], directory: Path) -> Path:
@@ -46,7 +34,8 @@ def source_without(off: Collection[str], directory: Path) -> Path:
 
 def switch_process(off: Collection[str]) -> None:
     """Switch them off for good, in the stores and clients that this process will make."""
-    is_on, init_core, init_performer = all_but(off), TxnCore.__init__, TxnPerformer.__init__
+    is_on = {name: name not in off for name in OPTIMISATIONS}
+    init_core, init_performer = TxnCore.__init__, TxnPerformer.__init__
 
     def new_core(core: TxnCore, *arguments: Any) -> None:
         init_core(core, *arguments)
@@ -56,7 +45,7 @@ def switch_process(off: Collection[str]) -> None:
         init_performer(performer, *arguments)
         switch_client(performer._core, is_on)  # again, because the core has just got its latches
 
-    patches = patches_without(off)
+    patches = [switch.patch for name, switch in OPTIMISATIONS.items() if switch.patch and not is_on[name]]
     patches += [(TxnCore, "__init__", new_core), (TxnPerformer, "__init__", new_performer)]
     patches += [(node, "Store", lambda config, *arguments: Store(switch_store(config, is_on), *arguments))]
     for patch in patches:

@@ -1,1 +1,1 @@
-"""Whole applications, beside PostgreSQL."""
+"""Whole applications, beside other databases."""

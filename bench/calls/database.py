@@ -6,12 +6,16 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from bench.calls.transactions import KEYS, key_of
-
 from flaredb import aio
 
+KEYS = 20_000
 VALUE = b"0" * 128
 Operation = Callable[[], Awaitable[Any]]
+
+
+def key_of(number: int) -> bytes:
+    """The key of an account."""
+    return b"key-%012d" % number
 
 
 def single_call(db: Any, work: str) -> Operation:

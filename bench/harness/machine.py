@@ -7,7 +7,6 @@ import platform
 import subprocess
 import sys
 import time
-from collections.abc import Iterable
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -63,11 +62,6 @@ def rss_bytes(pid: int) -> int:
     except FileNotFoundError, ProcessLookupError:
         return 0
     return next((int(line.split()[1]) * 1024 for line in lines if line.startswith("VmRSS:")), 0)
-
-
-def resident_bytes(pids: Iterable[int]) -> int:
-    """Resident memory of these processes together."""
-    return sum(map(rss_bytes, pids))
 
 
 def _processor() -> str:

@@ -41,13 +41,6 @@ def percentile(values: Sequence[float], percent: int) -> float:
     return sorted(values)[min(len(values) * percent // 100, len(values) - 1)]
 
 
-def call_figures(took_s: Sequence[float], seconds: float) -> dict[str, float]:
-    """The rate and the latency of the calls that were made in ``seconds``. All are 0 without a call."""
-    ordered = sorted(took_s) or [0.0]
-    p50_ms, p99_ms, max_ms = (percentile(ordered, percent) * 1000 for percent in (50, 99, 100))
-    return {"per_s": len(took_s) / seconds, "p50_ms": p50_ms, "p99_ms": p99_ms, "max_ms": max_ms}
-
-
 def summary(rounds: Sequence[dict[str, float]]) -> dict[str, float]:
     """The median of each figure over the rounds of one side, and the longest call of all."""
     return {name: middle(rounds, name) for name in rounds[0]} | {"max_ms": max(each["max_ms"] for each in rounds)}

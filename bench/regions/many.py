@@ -13,10 +13,9 @@ import argparse
 from contextlib import ExitStack
 from dataclasses import asdict
 
-from bench.comparison.compare import KEYS
 from bench.harness.demo import await_true
 from bench.harness.flare_cluster import SETTLE_SECONDS_MAX, STORES, FlareCluster, settings_of
-from bench.harness.load.generator import Generator, flare_target
+from bench.harness.load.generator import KEYS, Generator, flare_target
 from bench.harness.load.generator import Work as GeneratedWork
 from bench.harness.reporting import in_turns, median_ratio, middle
 from bench.regions.splitting import split_at

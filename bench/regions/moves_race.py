@@ -17,11 +17,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from threading import Thread
 
-from bench.comparison.recovery import etcd_recovery_s
 from bench.harness.demo import await_true, pause
 from bench.harness.etcd_cluster import EtcdCluster
 from bench.harness.mongo_cluster import MongoCluster, mongo_client
 from bench.harness.move_rig import BATCH_BYTES, SETTLE_SECONDS_MAX, MoveRig
+from bench.regions.moves_etcd import etcd_recovery_s
 
 import flaredb
 from flaredb.errors import FlareDBError

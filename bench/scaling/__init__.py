@@ -1,1 +1,1 @@
-"""More stores, more data and longer runs."""
+"""More stores and more data."""

@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from itertools import count
 from statistics import median
 
-from bench.calls.transactions import KEYS, key_of
+from bench.calls.database import KEYS, key_of
 from bench.harness.reporting import Table
 from bench.scaling.scaling_plot import Point, add_save_option, save_point
 from bench.scaling.spread import CONFIG, FIRST_STORES, LATE_ELECTIONS, SCHEDULE, STILL

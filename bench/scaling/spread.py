@@ -31,7 +31,7 @@ from unittest.mock import patch
 
 from bench.applications.orders import Side, check_books, load
 from bench.applications.workers import SOURCE
-from bench.calls.transactions import KEYS, key_of
+from bench.calls.database import KEYS, key_of
 from bench.harness.demo import pause
 from bench.harness.move_rig import MoveRig
 from bench.scaling.cpu_shares import SHARE_MIN, CpuShares, NoControlGroups

@@ -18,9 +18,8 @@ from itertools import count
 
 import uvloop
 from bench.applications.workers import SOURCE, Child
-from bench.calls.database import VALUE, Operation, single_call, transfer
+from bench.calls.database import KEYS, VALUE, Operation, key_of, single_call, transfer
 from bench.calls.tables import Issue, issue
-from bench.calls.transactions import KEYS, key_of
 
 import flaredb
 from flaredb import aio

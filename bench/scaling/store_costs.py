@@ -23,8 +23,7 @@ from statistics import fmean
 from urllib.request import ProxyHandler, build_opener
 
 import uvloop
-from bench.calls.database import Operation, single_call
-from bench.calls.transactions import KEYS, key_of
+from bench.calls.database import KEYS, Operation, key_of, single_call
 from bench.harness.demo import pause
 from bench.harness.move_rig import SETTLE_SECONDS_MAX, MoveRig
 from bench.harness.reporting import Table

@@ -224,7 +224,7 @@ async def test_while_pd_waits_for_stores_its_address_is_not_doubted(tmp_path: Pa
 @pytest.mark.thorough
 @pytest.mark.parametrize(("data", "needed"), [("database", ["msgspec"]), ("raw", [])])
 def test_get_loads_only_what_it_needs(data: str, needed: list[str]) -> None:
-    """The guard of `flaredb kv get`'s start: bench/calls/cold_start.py has the figure."""
+    """The guard of `flaredb kv get`'s start."""
     heavy = {
         *("uvloop", "rich", "aiohttp", "rocksdict", "msgspec", "prompt_toolkit", "tomllib", "difflib", "json"),
         *("flaredb.server", "flaredb.store", "flaredb.pd", "flaredb.raft", "flaredb.sim", "flaredb.engine"),

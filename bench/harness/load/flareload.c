@@ -1,13 +1,12 @@
 /* A closed-loop load generator for key-value servers that speak gRPC, compiled so that it leaves the cores to them.
  *
  *   cc -O2 -o flareload flareload.c -lnghttp2
- *   flareload --protocol etcd|unary|batch --routes FILE HOST:PORT... [options]
+ *   flareload --protocol unary|batch --routes FILE HOST:PORT... [options]
  *
- *   --protocol etcd    etcdserverpb.KV Put and Range (linearizable, as etcd does by default), one call per operation
- *              unary   tikvpb.Tikv RawPut and RawGet, one call per operation
+ *   --protocol unary   tikvpb.Tikv RawPut and RawGet, one call per operation
  *              batch   tikvpb.Tikv BatchCommands: one stream per connection, frames of up to --frame operations
  *   --routes FILE      one line per region, ordered by start key: "START HOST CONTEXT"; START and CONTEXT in hex, "-" for
- *                      empty, HOST an index into the addresses, CONTEXT an encoded kvrpcpb.Context. Not for etcd.
+ *                      empty, HOST an index into the addresses, CONTEXT an encoded kvrpcpb.Context.
  *   --in-flight 256    operations unanswered at any time, shared evenly by the hosts that have keys
  *   --connections 1    per host;      --frame 64   --reads 0 (per cent)   --keys 20000   --value-bytes 128
  *   --seconds 5        measured, after --warm-up 1 that is not
@@ -37,7 +36,7 @@
 
 enum { HOSTS_MAX = 64, PIDS_MAX = 64, CONTEXT_MAX = 256, KEY_MAX = 32, ENVELOPE_MAX = 64 };
 enum { WINDOW_BYTES = 1 << 26, READ_BYTES = 1 << 18, SEND_BYTES = 1 << 16 };
-enum protocol { ETCD, UNARY, BATCH };
+enum protocol { UNARY, BATCH };
 
 static struct {
     enum protocol protocol;
@@ -135,7 +134,7 @@ static void deal_keys(void) {
         char key[KEY_MAX];
         int size = key_text(key, number);
         while (route + 1 < route_count && begins_by(&routes[route + 1], key, size)) route++;
-        int host = route_count ? routes[route].host : 0;
+        int host = routes[route].host;
         if ((pick_count[host] & (pick_count[host] - 1)) == 0) /* none, or full at a power of two */
             picks[host] = grown(picks[host], 2 * (pick_count[host] + 1) * sizeof **picks);
         picks[host][pick_count[host]++] = (struct pick){number, route};
@@ -144,8 +143,7 @@ static void deal_keys(void) {
 
 /* ---------------------------------------------------------------- bytes of a request */
 
-/* The next operation on a host's keys. Returns its size; what it is goes to is_read. The etcd messages number their
- * fields one lower, as they carry no context. */
+/* The next operation on a host's keys. Returns its size; what it is goes to is_read. */
 static size_t next_operation(int host, uint8_t *to, bool *is_read) {
     uint32_t at = opt.fill ? next_pick[host]++ : (uint32_t)(chance() % pick_count[host]);
     struct pick pick = picks[host][at];
@@ -154,10 +152,8 @@ static size_t next_operation(int host, uint8_t *to, bool *is_read) {
     uint8_t *end = to;
     int field = 1;
     *is_read = !opt.fill && (int)(chance() % 100) < opt.reads;
-    if (opt.protocol != ETCD) {
-        struct route *route = &routes[pick.route];
-        end = put_bytes(end, field++, route->context, (size_t)route->context_size);
-    }
+    struct route *route = &routes[pick.route];
+    end = put_bytes(end, field++, route->context, (size_t)route->context_size);
     end = put_bytes(end, field++, key, key_size);
     if (!*is_read) end = put_bytes(end, field, value, opt.value_bytes);
     return (size_t)(end - to);
@@ -167,14 +163,12 @@ static size_t operation_bytes_max(void) { return CONTEXT_MAX + KEY_MAX + opt.val
 
 /* ---------------------------------------------------------------- bytes of an answer */
 
-/* TiKV's raw answers: 1 region error, 2 error, 4 of a get: not found. etcd's: 2 of a range: the row. */
+/* TiKV's raw answers: 1 region error, 2 error, 4 of a get: not found. */
 static void judge(const uint8_t *at, const uint8_t *end, bool is_read) {
     struct field field;
-    bool is_missing = is_read && opt.protocol == ETCD, has_failed = false;
+    bool is_missing = false, has_failed = false;
     while (next_field(&at, end, &field)) {
-        if (opt.protocol == ETCD) {
-            if (is_read && field.number == 2) is_missing = false;
-        } else if (field.number == 1 || field.number == 2) {
+        if (field.number == 1 || field.number == 2) {
             has_failed = true;
         } else if (is_read && field.number == 4) {
             is_missing = field.varint != 0;
@@ -244,8 +238,7 @@ static bool has_next(const struct link *link) {
 }
 
 static void begin_call(struct call *call) {
-    static const char *path[2][2] = {{"/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"},
-                                     {"/tikvpb.Tikv/RawPut", "/tikvpb.Tikv/RawGet"}};
+    static const char *path[2] = {"/tikvpb.Tikv/RawPut", "/tikvpb.Tikv/RawGet"};
     uint8_t *to = room_for(&call->request, operation_bytes_max());
     size_t size = next_operation(call->link->host, to + PREFIX, &call->is_read);
     put_prefix(to, size);
@@ -255,7 +248,7 @@ static void begin_call(struct call *call) {
     call->sent_ns = now_ns();
     call->link->unanswered++;
     unanswered_total++;
-    begin_stream(call->link, path[opt.protocol == UNARY][call->is_read], &call->request, call);
+    begin_stream(call->link, path[call->is_read], &call->request, call);
 }
 
 /* Fill the window of a BatchCommands stream: one frame, or several, of what has become free. */
@@ -508,7 +501,7 @@ static void parse(int count, char **words) {
     const char *file = NULL;
     for (int found; (found = getopt_long(count, words, "", known, NULL)) != -1;) {
         switch (found) {
-            case 'p': opt.protocol = *optarg == 'e' ? ETCD : *optarg == 'u' ? UNARY : BATCH; break;
+            case 'p': opt.protocol = *optarg == 'u' ? UNARY : BATCH; break;
             case 'f': file = optarg; break;
             case 'm': opt.in_flight = atoi(optarg); break;
             case 'c': opt.connections = atoi(optarg); break;
@@ -529,10 +522,8 @@ static void parse(int count, char **words) {
     while (optind < count && opt.hosts < HOSTS_MAX) opt.host[opt.hosts++] = words[optind++];
     if (!opt.hosts || opt.in_flight < 1 || opt.connections < 1 || opt.frame < 1 || !opt.keys || opt.seconds <= 0)
         die(2, "want addresses, and positive numbers; the head of flareload.c says how");
-    if (opt.protocol != ETCD) {
-        if (!file) die(2, "--routes is missing");
-        read_routes(file);
-    }
+    if (!file) die(2, "--routes is missing");
+    read_routes(file);
 }
 
 int main(int count, char **words) {

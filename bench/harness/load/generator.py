@@ -15,6 +15,7 @@ from pathlib import Path
 
 from bench.harness.routes import Route
 
+KEYS = 20_000
 SOURCES = Path(__file__).parent
 BUILT = Path(__file__).parents[3] / "build" / "bench" / "flareload"
 BUILD = ("-O2", "-Wall", "-Wextra", "-o", str(BUILT), str(SOURCES / "flareload.c"), "-lnghttp2")
@@ -30,11 +31,11 @@ class Work:
     """What is asked of the servers. ``in_flight`` operations are unanswered at any time, whatever the protocol."""
 
     protocol: str
-    """etcd, unary or batch; see flareload.c."""
+    """unary or batch; see flareload.c."""
 
     in_flight: int
     reads_percent: int = 0
-    keys: int = 20_000
+    keys: int = KEYS
     value_bytes: int = 128
     frame: int = 64
     connections: int = 1
@@ -43,11 +44,11 @@ class Work:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where a work's keys are: ``routes`` is empty for etcd. ``pids``: the servers whose CPU time is counted."""
+    """Where a work's keys are. ``pids``: the servers whose CPU time is counted."""
 
     addresses: tuple[str, ...]
     pids: tuple[int, ...]
-    routes: tuple[Route, ...] = ()
+    routes: tuple[Route, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +105,7 @@ class Generator:
         words += ["--reads", str(work.reads_percent), "--keys", str(work.keys), "--value-bytes", str(work.value_bytes)]
         words += ["--frame", str(work.frame), "--connections", str(work.connections)]
         words += ["--seconds", f"{seconds:g}", "--warm-up", f"{warm_up:g}", "--pids", ",".join(map(str, target.pids))]
-        words += ["--routes", routes_file] if target.routes else []
+        words += ["--routes", routes_file]
         return [*words, *target.addresses]
 
     def run(self, target: Target, work: Work, seconds: float, warm_up: float, *, fill: bool = False) -> Figures:

@@ -64,7 +64,7 @@ MOMENT_S_MAX = 60.0
 ATTEMPT_PAUSE_S = 0.5
 FILES_AT_ONCE = 4
 RESTS = 3
-"""Other clients keep most of their throughput then (bench/README.md)."""
+"""Other clients keep most of their throughput then."""
 
 REST_S_MAX = 0.5
 """A chunk that takes long has mostly waited for a link, which costs the store nothing."""

@@ -1,19 +1,17 @@
-"""``make bench``, run tiny: it builds its generator, loads both clusters and writes its report; no figure is judged."""
+"""The compiled generator of load and the benchmarks that use it, run tiny; no figure is judged."""
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import bench.__main__ as entry
 import pytest
 from bench.ab import ab
-from bench.comparison import compare
-from bench.comparison.report import write_report
-from bench.components import profile
+from bench.calls import profile
 from bench.harness.etcd_client import EtcdByBytes
 from bench.harness.etcd_cluster import EtcdCluster, etcd_binary
 from bench.harness.flare_cluster import FlareCluster
@@ -31,17 +29,13 @@ PATIENCE_S = 60.0
 
 
 class Patient(Generator):
-    """Measures again where nothing was done in the time: on a busy machine all may stand still for longer than a run.
-
-    So, too, where etcd had errors: its leader may have changed.
-    """
+    """Measures again where nothing was done in the time: a busy machine may stand still for longer than a run."""
 
     def run(self, target: Target, work: Work, seconds: float, warm_up: float, *, fill: bool = False) -> Figures:
         end_s = time.monotonic() + PATIENCE_S
         while True:
             figures = super().run(target, work, seconds, warm_up, fill=fill)
-            is_etcd_troubled = figures.errors and work.protocol == "etcd"
-            if (figures.operations and not is_etcd_troubled) or time.monotonic() >= end_s:
+            if figures.operations or time.monotonic() >= end_s:
                 return figures
 
 
@@ -119,65 +113,9 @@ def test_refusals_are_errors(flare: FlareCluster, generator: Generator) -> None:
 
 def test_a_dead_server_is_told(generator: Generator, flare: FlareCluster) -> None:
     port = PortPicker().pick()
-    target = flare_target(flare.routes(), flare.pids)
-    gone = type(target)((f"127.0.0.1:{port}",), ())
+    gone = flare_target([replace(route, address=f"127.0.0.1:{port}") for route in flare.routes()], ())
     with pytest.raises(SystemExit, match="Connection refused"):
-        generator.run(gone, Work("etcd", 1), 0.2, 0)
-
-
-def test_the_comparison_is_measured_and_told(
-    tmp_path: Path,
-    etcd: str,
-    generator: Generator,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    monkeypatch.setattr(compare, "Generator", lambda: generator)
-    monkeypatch.setattr(compare, "FlareCluster", CalmCluster)
-    monkeypatch.setattr(compare, "CACHE_KEYS", KEYS)
-    monkeypatch.setattr(compare, "MEMORY_FILLS", 1)
-    monkeypatch.setattr(compare, "KEYS", KEYS)
-    rows = [compare.row(each.name, each.ours.protocol, 8, each.ours.reads_percent, KEYS) for each in compare.LOAD]
-    monkeypatch.setattr(compare, "LOAD", tuple(rows))
-    monkeypatch.setattr(compare, "CACHE_ROW", compare.row(compare.CACHE_ROW.name, "batch", 8, 100, KEYS))
-    monkeypatch.setattr(compare, "READ_INDEX_ROW", compare.row(compare.READ_INDEX_ROW.name, "batch", 8, 100, KEYS))
-    results = tmp_path / "results"
-    entry.main(["--rounds", "1", "--seconds", "0.2", "--warm-up", "0.1", "--results", str(results)])
-    found = json.loads((results / "results.json").read_text())
-    assert sum(run["errors"] + run["missing"] for row in found["rows"] for run in row["ours"] + row["theirs"]) == 0
-    assert all(run["operations"] for row in found["rows"] for run in row["ours"] + row["theirs"])
-    assert found["recovery"]["flaredb"]
-    table = (results / "table.md").read_text()
-    assert table in capsys.readouterr().out
-    assert "etcd 3.5" in table
-    for layout in ("default settings", "three regions"):
-        assert f"| transfer, 64 in flight; {layout} |" in table
-    assert found["database_regions"] == {"default settings": 1, "three regions": 3}
-    for row in rows:
-        assert f"| {row.name} | FlareDB |" in table
-
-
-def test_the_report_gives_medians_of_ratios(tmp_path: Path) -> None:
-    def run(ops: float, p50: float = 1.0, p99: float = 1.0, cpu: float = 1.0) -> dict[str, float]:
-        return {
-            "ops_per_s": ops, "p50_ms": p50, "p99_ms": p99, "server_cpu_s_per_1000": cpu, "errors": 0, "missing": 0
-        }  # fmt: skip
-
-    put = {
-        "name": "put, 256 in flight",
-        "ours": [run(20, p99=0.5), run(60, p99=9), run(9, p99=0.7)],
-        "theirs": [run(10), run(20), run(10)],
-    }
-    found = {
-        "machine": dict.fromkeys(
-            ("date", "commit", "cores", "processor", "memory_gib", "system", "python", "load_average", "fsync_us"), 1
-        ),
-        "command": "python -m bench", "took_s": 1, "etcd": "etcd Version: 3.5.1", "generator": "it", "rounds": 3,
-        "seconds": 1, "rows": [put], "commands": [], "reads": "by lease",
-    }  # fmt: skip
-    table = write_report(found, tmp_path)
-    even = "1.00 (1.00 to 1.00)"
-    assert f"| ratio | 2.0 (0.9 to 3.0) | {even} | 0.7 (0.5 to 9.0) | {even} |" in table
+        generator.run(gone, Work("unary", 1), 0.2, 0)
 
 
 @pytest.mark.parametrize("name", entry.MEASUREMENTS)

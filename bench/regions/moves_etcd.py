@@ -1,7 +1,6 @@
-"""How long nobody can write when the leader's process is killed (SIGKILL): FlareDB's store, etcd's member.
+"""How long nobody can write when etcd's leader is killed (SIGKILL), for the figure ``race``.
 
-A writer begins at the kill and tries until a write is acknowledged. The killed process is started again before the next
-round, and is waited for until it has caught up.
+A writer begins at the kill and tries until a write is acknowledged. The killed member then starts again and catches up.
 """
 
 from __future__ import annotations
@@ -14,36 +13,10 @@ from collections.abc import Callable
 
 from bench.harness.demo import await_true, pause
 from bench.harness.etcd_cluster import EtcdCluster
-from bench.harness.flare_cluster import FlareCluster
-
-import flaredb
-from flaredb.errors import FlareDBError
 
 GIVE_UP_SECONDS = 30.0
 TRY_SECONDS = 0.25
 CALM_SECONDS = 1.5
-
-
-def flare_recovery_s(cluster: FlareCluster, db: flaredb.Client) -> float:
-    """Seconds until a key of a region led by the killed store can be written again, by FlareDB's own client."""
-    route = cluster.routes()[-1]
-    key = route.start_key + b"recovery"
-    (store,) = (store for store in cluster.stores if store.ports.address == route.address)
-    db.put(key, b"before")
-
-    def is_written() -> bool:
-        try:
-            db.put(key, b"after", timeout=GIVE_UP_SECONDS)
-        except FlareDBError:  # undetermined: the answer went with the process
-            return False
-        return True
-
-    store.child.kill()
-    took = _until(is_written)
-    store.child.start()
-    cluster.local.learn_store(store)
-    pause(CALM_SECONDS)
-    return took
 
 
 def etcd_recovery_s(cluster: EtcdCluster) -> float:

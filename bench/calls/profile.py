@@ -16,10 +16,9 @@ import sysconfig
 from collections import Counter
 from pathlib import Path
 
-from bench.comparison.compare import KEYS
 from bench.harness.demo import pause
 from bench.harness.flare_cluster import FlareCluster
-from bench.harness.load.generator import Generator, Work, flare_target
+from bench.harness.load.generator import KEYS, Generator, Work, flare_target
 
 RATE_HZ = 400
 

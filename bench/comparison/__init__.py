@@ -1,1 +1,0 @@
-"""The comparison with etcd that `make bench` runs."""

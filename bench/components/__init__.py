@@ -1,1 +1,0 @@
-"""One component at a time: a store under the profiler, and PD."""
