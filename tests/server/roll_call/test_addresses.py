@@ -40,22 +40,28 @@ def patience(monkeypatch):
 
 
 @asynccontextmanager
+async def first_store(pd, directory):
+    """Starts the cluster, before which PD's facts have no roll call."""
+    ports = dict.fromkeys(("addr", "peer-addr", "status-addr"), "127.0.0.1:0")
+    tables = {"pd": {"endpoints": [pd.node.address]}, "storage": {"data-dir": f"{directory}/s"}, "server": ports}
+    store = StoreNode(load_store_settings(None, tables))
+    try:
+        await store.start()
+        await until(lambda: pd.node.loop.core.bootstrapped_at_ms is not None)
+        yield pd.node.loop.core.stores.get(store.store_id).meta
+    finally:
+        await store.stop()
+
+
+@asynccontextmanager
 async def real_servers(directory):
     """The right targets of a member of PD and a store."""
-    async with running_pd(directory) as pd:
-        ports = dict.fromkeys(("addr", "peer-addr", "status-addr"), "127.0.0.1:0")
-        tables = {"pd": {"endpoints": [pd.node.address]}, "storage": {"data-dir": f"{directory}/s"}, "server": ports}
-        store = StoreNode(load_store_settings(None, tables))
-        try:
-            await store.start()
-            meta = pd.node.loop.core.stores.get(store.store_id).meta
-            yield {
-                "member": Target(ServerId(pd.cluster_id, pd.node.loop.member.me.id, True), pd.node.address),
-                "store": Target(ServerId(pd.cluster_id, meta.id), meta.address),
-                "peer": Target(ServerId(pd.cluster_id, meta.id), meta.peer_address, is_peer_address=True),
-            }
-        finally:
-            await store.stop()
+    async with running_pd(directory) as pd, first_store(pd, directory) as meta:
+        yield {
+            "member": Target(ServerId(pd.cluster_id, pd.node.loop.member.me.id, True), pd.node.address),
+            "store": Target(ServerId(pd.cluster_id, meta.id), meta.address),
+            "peer": Target(ServerId(pd.cluster_id, meta.id), meta.peer_address, is_peer_address=True),
+        }
 
 
 @asynccontextmanager
@@ -84,9 +90,10 @@ async def test_a_server_that_denies_the_call_fails_with_its_reason(tmp_path, mon
     routes = RollCallService.routes
     monkeypatch.setattr(RollCallService, "routes", lambda service: routes(service) | {path: DENIED})
     async with real_servers(tmp_path) as targets:
-        roll = await asyncio.to_thread(Pd(targets["member"].address).roll_call)
-    for called in (roll.stores[targets["store"].server.id], *roll.members.values()):
-        assert "forbidden" in called.failure.reason
+        facts = await asyncio.to_thread(Pd(targets["member"].address).facts)
+    reasons = {each.address: each.reason for each in facts.unready if each.address}
+    for kind in ("store", "member"):
+        assert "forbidden" in reasons[targets[kind].address]
 
 
 async def test_only_the_right_server_passes(tmp_path):
@@ -172,15 +179,14 @@ async def test_a_url_for_one_kind_of_client_fails_if_nothing_or_something_else_r
         closed.bind(("127.0.0.1", 0))
         ports = {"raw": closed.getsockname()[1], "txn": other.start("127.0.0.1", 0)}
         flags = {f"advertise-{kind}-client-urls": f"http://127.0.0.1:{port}" for kind, port in ports.items()}
+        listeners = {f"{kind}-client-urls": "http://127.0.0.1:0" for kind in ports}
         try:
-            async with running_pd(
-                tmp_path, **flags, **{f"{kind}-client-urls": "http://127.0.0.1:0" for kind in ports}
-            ) as pd:
+            async with running_pd(tmp_path, **flags, **listeners) as pd, first_store(pd, tmp_path):
                 await until(lambda: pd.node.loop.member.members()[0].raw_url)
-                (called,) = (await asyncio.to_thread(Pd(pd.node.address).roll_call)).members.values()
+                facts = await asyncio.to_thread(Pd(pd.node.address).facts)
         finally:
             await other.stop(0)
-    assert [each.setting for each in called.report.failures] == [*flags]
+    assert [each.setting for each in facts.unready if each.address] == [*flags]
 
 
 async def test_only_a_recent_success_spares_a_try():
