@@ -1,14 +1,14 @@
-"""A throttle holds nothing back until calls are lost, and a line goes by deadlines until calls end in vain."""
+"""A throttle holds nothing back until calls are lost, and a queue goes by deadlines until calls end in vain."""
 
 import random
 
 import pytest
 
-from flaredb.model.overload import ROUND_MS_FLOOD, ROUND_MS_MAX, ROUND_MS_MIN, Line, Throttle
+from flaredb.model.overload import ROUND_MS_FLOOD, ROUND_MS_MAX, ROUND_MS_MIN, Throttle, WaitQueue
 
 
-def taken(line, count, now_ms=0):
-    return [line.take_next(now_ms).item for _ in range(count)]
+def taken(queue, count, now_ms=0):
+    return [queue.take_next(now_ms).item for _ in range(count)]
 
 
 @pytest.mark.parametrize(("lost", "target_ms"), [(4, ROUND_MS_MAX), (6, ROUND_MS_MIN)])
@@ -43,44 +43,67 @@ def test_the_target_recovers_while_the_loop_keeps_up():
 def test_calls_begin_at_the_rate_of_their_whole_cost_times_a_gain(fullness, calls):
     throttle = Throttle()
     throttle.note_losses(1_000, 100)
-    for _ in range(100):
+    for _ in range(400):
         throttle.credit = 0
         throttle.earn(100, 100, 10, fullness, 100)
     assert throttle.credit == pytest.approx(calls, rel=0.02)
 
 
+def test_calls_do_not_seem_dear_after_a_second_in_which_none_has_begun():
+    throttle = Throttle()
+    for calls in [10] * 400 + [0] * 10:
+        throttle.credit = 0
+        throttle.earn(100, 100, calls, 1, 100)
+    assert throttle.credit > 7
+
+
+@pytest.mark.parametrize(("left_at_ms", "has_no_slack"), [(4_000, True), (20_000, False)])
+def test_a_cancelled_call_is_judged_by_the_time_that_it_really_had(left_at_ms, has_no_slack):
+    queue = WaitQueue()
+    queue.drop(queue.join("bill", 0, 30_000, 3_500), left_at_ms, has_left=True)
+    assert queue.take_refused() == [has_no_slack]
+
+
 def test_waiters_go_by_deadline_and_those_that_lack_time_for_the_rest_of_their_call_go_last():
-    line = Line()
+    queue = WaitQueue()
     for name, left_ms, reserve_ms in ("patient", 5_000, 0), ("hurried", 1_000, 0), ("long", 1_000, 800):
-        line.join(name, 0, left_ms, reserve_ms)
-    assert line.overdue(500, 100) == []
-    assert taken(line, 3, 500) == ["hurried", "patient", "long"]
+        queue.join(name, 0, left_ms, reserve_ms)
+    assert queue.overdue(500, 100) == []
+    assert taken(queue, 3, 500) == ["hurried", "patient", "long"]
+
+
+def test_a_waiter_that_states_much_time_is_not_overtaken_for_ever():
+    queue = WaitQueue()
+    queue.join("cancelled soon", 0, 30_000, 0)
+    for now_ms in range(10):
+        queue.join(now_ms, now_ms, 1_000, 0)
+    assert taken(queue, 4) == [0, "cancelled soon", 1, 2]
 
 
 def test_a_waiter_is_overdue_only_near_its_deadline_however_long_a_round_was():
-    line = Line()
-    waiter = line.join("get", 0, 1_000, 0)
-    assert [line.overdue(*times) for times in ((600, 5_000), (750, 5_000), (900, 10))] == [[], [waiter], []]
+    queue = WaitQueue()
+    waiter = queue.join("get", 0, 1_000, 0)
+    assert [queue.overdue(*times) for times in ((600, 5_000), (750, 5_000), (900, 10))] == [[], [waiter], []]
 
 
 def test_each_call_that_ends_in_vain_lets_a_hurried_or_a_patient_newcomer_pass():
-    line = Line()
-    flood = [line.join(now_ms, now_ms, 1_000, 0) for now_ms in range(0, 900, 100)]
-    line.join("hurried", 800, 500, 0)
-    line.join("patient", 100, 5_000, 0)
+    queue = WaitQueue()
+    flood = [queue.join(now_ms, now_ms, 1_000, 0) for now_ms in range(0, 900, 100)]
+    queue.join("hurried", 800, 500, 0)
+    queue.join("patient", 100, 5_000, 0)
     for waiter in flood[:3]:
-        line.drop(waiter, has_left=False)
-    assert taken(line, 5, 900) == ["hurried", "patient", 800, 300, 400]
+        queue.drop(waiter, 900, has_left=False)
+    assert taken(queue, 5, 900) == ["hurried", "patient", 800, 300, 400]
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_every_waiter_leaves_exactly_once(seed):
-    rng, line, waiting = random.Random(seed), Line(), {}
+    rng, queue, waiting = random.Random(seed), WaitQueue(), {}
     for now_ms in range(2_000):
-        waiting[now_ms] = line.join(now_ms, now_ms // 10, rng.choice((1, 50, 1_000)), 0)
+        waiting[now_ms] = queue.join(now_ms, now_ms // 10, rng.choice((1, 50, 1_000)), 0)
         if rng.random() < 0.4:
-            del waiting[line.take_next(now_ms // 10).item]
-        line.note_losses(rng.random() < 0.05)
-        for waiter in line.overdue(now_ms // 10, 20):
-            line.drop(waiting.pop(waiter.item), rng.random() < 0.5)
-    assert sorted(taken(line, len(line))) == sorted(waiting)
+            del waiting[queue.take_next(now_ms // 10).item]
+        queue.note_losses(rng.random() < 0.05)
+        for waiter in queue.overdue(now_ms // 10, 20):
+            queue.drop(waiting.pop(waiter.item), now_ms // 10, rng.random() < 0.5)
+    assert sorted(taken(queue, len(queue))) == sorted(waiting)

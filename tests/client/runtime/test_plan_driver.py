@@ -84,3 +84,17 @@ def test_an_unexpected_error_in_the_background_is_logged_and_spares_the_caller(c
     assert driver.run(call()).result(0) == 7
     assert [record.exc_info[0] for record in caplog.records] == [ZeroDivisionError]
     assert not driver.unfinished
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_a_plan_of_a_group_is_in_vain_only_if_the_call_that_waits_for_it_has_left(is_awaited):
+    def call():
+        group = Group()
+        group.ended = [] if is_awaited else [None]
+        yield AnyOf(group, [part(1, asks=True)])
+
+    driver = TimedDriver()
+    answer = driver.run(call())
+    assert not driver.asked[0].has_left()
+    answer.cancel()
+    assert driver.asked[0].has_left() == is_awaited

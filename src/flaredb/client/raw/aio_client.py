@@ -128,9 +128,8 @@ class Client(AsyncCalls):
 
     def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
         driver = self._connected()
-        future = driver.loop.create_future()
-        driver.start(plan, future)
-        return FuturePending(future)
+        driver.start(plan, pending := FuturePending(driver.loop))
+        return pending
 
     def _after_fork(self) -> None:
         forks.leave_behind(self._core, self._driver)

@@ -31,14 +31,28 @@ class SyncPending[T](Protocol):
 
 
 class FuturePending:
-    """A running plan whose result goes to an asyncio future."""
+    """The Answer of a running plan that a coroutine can wait for."""
 
-    __slots__ = ("_future",)
+    __slots__ = ("_future", "is_left")
 
-    def __init__(self, future: asyncio.Future[Any]) -> None:
-        self._future = future
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._future = loop.create_future()
         # An abandoned scan never asks for the page that was being fetched; asyncio would log that page's error.
-        future.add_done_callback(_retrieve)
+        self._future.add_done_callback(_retrieve)
+        self.is_left = False
+        """The last wait for it was cancelled, so its work is probably in vain."""
+
+    def done(self) -> bool:
+        """See Answer."""
+        return self._future.done()
+
+    def set_result(self, result: Any, /) -> None:
+        """See Answer."""
+        self._future.set_result(result)
+
+    def set_exception(self, error: Exception, /) -> None:
+        """See Answer."""
+        self._future.set_exception(error)
 
     @property
     def has_failed(self) -> bool:
@@ -47,7 +61,11 @@ class FuturePending:
 
     async def result(self) -> Any:
         """Wait for the plan's result. Errors: the plan's."""
-        return await shielded(self._future)
+        self.is_left = False
+        try:
+            return await shielded(self._future)
+        finally:
+            self.is_left = True
 
 
 def _retrieve(future: asyncio.Future[Any]) -> None:

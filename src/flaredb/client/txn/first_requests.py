@@ -185,7 +185,7 @@ class FirstRequests:
         may_wait = links.holding and (store_id in links.holding or run.method.name not in _READS)
         if ticket.is_admitted:
             links.send(store_id, run, run.step.is_limited)
-        elif run.step.is_limited or (self.limit.throttle.is_at_rest and not may_wait):
+        elif run.step.is_limited or (self.limit.is_at_rest and not may_wait):
             self._send_alone(ticket, run)
         elif (leader := self.leaders.get(ticket)) is not None:
             self._follow(leader, run)
@@ -222,7 +222,7 @@ class FirstRequests:
             if self.driver.closed:
                 for run in runs:
                     run.answered(NotSent("the client was closed"))
-            elif first.step.route.store_id in holding or not self.limit.throttle.is_at_rest:
+            elif first.step.route.store_id in holding or not self.limit.is_at_rest:
                 leader = self.leaders[ticket] = _Leader(self, ticket, first)
                 for run in (each for each in runs if each is not first):
                     self._follow(leader, run)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import math
 from itertools import pairwise
 from typing import Any, Protocol
 
@@ -9,7 +11,7 @@ from flaredb.client.core.retry import OWN_OVERLOAD
 from flaredb.client.core.strain import FEW
 from flaredb.client.runtime.plan_driver import PlanDriver
 from flaredb.model.outcomes import BEHIND_MS, Cause, Refusal
-from flaredb.model.overload import Line, Throttle, Waiter
+from flaredb.model.overload import GROWTH, MEMORY_MS, SHRINKAGE, Waiter, WaitQueue
 from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
@@ -34,80 +36,106 @@ class Held(Protocol):
 
 
 class LoopLimit:
-    """The first requests that wait in one driver. Each is sent or answered exactly once."""
+    """The first requests that wait in one driver. Each is sent or answered exactly once.
+
+    A window limits the requests in progress, as TCP's limits packets. It shrinks only while the client's own calls
+    make the loop late, and grows quickly while they do not. So the loop is never idle for long while calls wait.
+    """
 
     def __init__(self, driver: PlanDriver, links: KvLinks) -> None:
         self._driver, self._links, self._now_ms = driver, links, driver.core.now_ms
-        self.throttle = Throttle()
-        self._line: Line[Held] = Line()
-        self._waiters: dict[int, Waiter[Held]] = {}
-        self.admitted = 0
-        """The first requests that were sent since the last tick."""
-        self._ticked_ms = self._arrived = self._singles_free = 0
-        """Single calls bring no further work. So many need no credit: one for each call of a transaction."""
+        self._window = math.inf
+        """Transactions begin while fewer requests are in progress. As many single calls may begin in each tick."""
+        self._queues = self._singles, self._transactions = WaitQueue[Held](), WaitQueue[Held]()
+        self._waiters: dict[Held, tuple[WaitQueue[Held], Waiter[Held]]] = {}
+        self.admitted = self._singles_admitted = 0
+        """The first requests that were sent since the last tick, and the single calls among them."""
+        self._ticked_ms = self._needed_ms = 0
+        self._lag_ms = 0.0
+        """How late the client's own calls have lately made the loop."""
+
+    @property
+    def is_at_rest(self) -> bool:
+        """True if nothing is held back."""
+        return self._window == math.inf
 
     def send(self, request: Held) -> None:
-        """Send a request once there is credit for it."""
-        self._arrived += 1
-        if request.is_single and self._singles_free > 0:
-            self._singles_free -= 1
-            request.send()
-        elif not self._line and self._has_credit():
+        """Send a request once the window has room for it."""
+        queue = self._singles if request.is_single else self._transactions
+        if not queue and (self.is_at_rest or self._room(queue) >= 1):
             self._admit(request)
         else:
             now_ms = self._now_ms()
-            waiter = self._line.join(request, now_ms, *request.times_ms(now_ms))
-            self._waiters[waiter.number] = waiter
+            self._waiters[request] = queue, queue.join(request, now_ms, *request.times_ms(now_ms))
             self._links.keep_sweeping()
 
     def tick(self, lag_ms: int) -> None:
         """Follow the loop, whose timer is so late. Call it with each sweep of the links.
 
-        The time from one call's start to the next is that call's, except for the FEW longest such times, which may be
-        other code's. Holding calls back would not shorten those.
+        The time from one step of a plan to the next is the client's own, except for the FEW longest such times, which
+        may be other code's. Holding calls back would not shorten those.
         """
-        driver, throttle, now_ms = self._driver, self.throttle, self._now_ms()
-        starts_ms, lost, driver.lost = driver.starts_ms or [], driver.lost, []
+        driver, now_ms = self._driver, self._now_ms()
+        steps_ms, lost, driver.lost = driver.steps_ms or [], driver.lost, []
         passed_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
-        own_ms = sum(sorted(end - start for start, end in pairwise(starts_ms))[:-FEW])
-        places = max(len(starts_ms), FEW)
-        if lag_ms >= BEHIND_MS and 2 * own_ms >= passed_ms:
-            throttle.note_losses(lost.count(False) + lost.count(True) * min((self.admitted + 1) / places, 1), places)
-            self._line.note_losses(len(lost))
-        elif lag_ms < BEHIND_MS and not self._line:
-            throttle.note_calm(passed_ms)
-        throttle.note_admitted(self.admitted, self._line.take_refused(), places)
-        fullness = min(lag_ms, own_ms) / throttle.target_ms
-        throttle.earn(passed_ms, own_ms, self.admitted, fullness, max(2 * self.admitted, places / 2, FEW))
-        driver.starts_ms = [now_ms] if lag_ms >= BEHIND_MS or not throttle.is_at_rest else None
-        self.admitted, self._arrived, self._singles_free = 0, 0, len(starts_ms) - self._arrived
-        self._refuse([each for each in self._waiters.values() if each.item.has_left()], have_left=True)
-        while self._line and self._has_credit():
-            self._admit(self._waiters.pop(self._line.take_next(now_ms + 2 * lag_ms).number).item)
-        self._refuse(self._line.overdue(now_ms, passed_ms), have_left=False)
-        if self._line:
+        own_ms = sum(sorted(end - start for start, end in pairwise(steps_ms))[:-FEW])
+        self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
+        refused = sum(len(queue.take_refused()) for queue in self._queues)
+        if self._lag_ms >= BEHIND_MS:
+            self._note_losses(lost, len(steps_ms))
+            self._window = max(self._window + GROWTH * (self.admitted - refused), FEW)
+        elif self._waiters:
+            self._window += 1 + self._window * (1 - self._lag_ms / BEHIND_MS) / FEW
+        if self._waiters:
+            self._needed_ms = now_ms
+            asyncio.get_running_loop().call_soon(self._fill, passed_ms)
             self._links.keep_sweeping()
+        elif now_ms >= self._needed_ms + MEMORY_MS:
+            self._window = math.inf
+        driver.steps_ms = [now_ms] if lag_ms >= BEHIND_MS or self._lag_ms >= 1 or not self.is_at_rest else None
+        self.admitted = self._singles_admitted = 0
 
-    def _has_credit(self) -> bool:
-        return self.throttle.is_at_rest or self.throttle.credit >= 1
+    def _note_losses(self, lost: list[bool], steps: int) -> None:
+        """A single call has wasted only its part of an average call."""
+        if lost:
+            calls = lost.count(False) + lost.count(True) * min(FEW * (self.admitted + 1) / (steps + 1), 1)
+            self._window, self._needed_ms = min(self._window, self._in_progress()) - SHRINKAGE * calls, self._now_ms()
+            self._singles.note_losses(lost.count(True))
+            self._transactions.note_losses(lost.count(False))
+
+    def _fill(self, takes_ms: int) -> None:
+        """It runs just after a tick, when the tasks that have got a response have begun their next calls."""
+        now_ms = self._now_ms()
+        self._refuse([each for each in self._waiters if each.has_left()], have_left=True)
+        for queue in self._transactions, self._singles:
+            while queue and self._room(queue) >= 1:
+                del self._waiters[request := queue.take_next(now_ms + 2 * self._lag_ms).item]
+                self._admit(request)
+            self._refuse([each.item for each in queue.overdue(now_ms, takes_ms)], have_left=False)
+
+    def _in_progress(self) -> int:
+        return sum(link.unanswered for link in self._links.all())
+
+    def _room(self, queue: WaitQueue[Held]) -> float:
+        return self._window - (self._singles_admitted if queue is self._singles else self._in_progress())
 
     def _admit(self, request: Held) -> None:
         self.admitted += 1
-        self.throttle.credit -= not self.throttle.is_at_rest
+        self._singles_admitted += request.is_single
         request.send()
 
-    def _refuse(self, waiters: list[Waiter[Held]], have_left: bool) -> None:
-        for waiter in waiters:
-            self._line.drop(self._waiters.pop(waiter.number), have_left)
-        for waiter in waiters:
+    def _refuse(self, requests: list[Held], have_left: bool) -> None:
+        for queue, waiter in map(self._waiters.pop, requests):
+            queue.drop(waiter, self._now_ms(), have_left)
+        for request in requests:
             self._links.count_refusal()
-            waiter.item.answered(_REFUSED)
+            request.answered(_REFUSED)
 
     def waiting(self) -> list[Held]:
         """The requests that wait."""
-        return [each.item for each in self._waiters.values()]
+        return list(self._waiters)
 
     def close(self) -> None:
         """Refuse all that wait. Those that come later need not."""
-        self.throttle = Throttle()
-        self._refuse(list(self._waiters.values()), have_left=True)
+        self._window = math.inf
+        self._refuse(self.waiting(), have_left=True)
