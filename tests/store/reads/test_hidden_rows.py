@@ -5,10 +5,13 @@ from random import Random
 import pytest
 
 from flaredb.model.commands import PUT, TXN_LATEST, TxnRead, Write
-from flaredb.store.reads import skipping, sparse_ranges
+from flaredb.store.reads import executor, skipping, sparse_ranges
+from flaredb.store.state import Clients
 from flaredb.txn import range_records, reads, rows
 from flaredb.txn.commands import KvBatchGet, KvScan, RangeMode, ResolveLock
 from tests.marks import nightly_after
+from tests.store.harness import CONFIG
+from tests.store.ranges.test_merge import merge
 from tests.store.txn.rig import write
 from tests.store.txn.test_ranges import delete_range, filled, lock_range
 
@@ -59,6 +62,36 @@ def test_rows_that_a_restore_uncovers_are_not_skipped(monkeypatch):
     rig.do(Write([(PUT, TXN_LATEST, rows.encode_key(key), row) for key in (keys[0], keys[3])], 50))
     found = [key for key, _ in rig.do(TxnRead(KvBatchGet(keys, rig.take_ts()))).pairs]
     assert scan(rig) == [b"k", *found, b"kz"]
+
+
+def test_a_scan_that_outlasts_its_region_hides_no_rows_of_a_later_restore(monkeypatch):
+    monkeypatch.setattr(range_records, "WRITTEN_MAX", 1)
+    monkeypatch.setattr(executor, "SLICE_BYTES", 1)
+    monkeypatch.setattr(reads, "CHUNK_ROWS", 16)
+    rig, keys = filled(), [b"k%03d" % number for number in range(100)]
+    restored_ts = rig.put(*keys)
+    delete_range(rig)
+    rig.put(b"k", b"kz")
+    source, _ = rig.split(rig.region, rows.encode_key(b"m"))
+    node, slow = rig.await_leader(source.id), Clients()
+    assert node is rig.leader
+
+    def stall(*arguments, keep=skipping.SkippingView.keep):
+        slow.unsent_bytes = CONFIG.client_answers_bytes_max
+        keep(*arguments)
+
+    with monkeypatch.context() as stalling:
+        stalling.setattr(skipping.SkippingView, "keep", stall)
+        token = rig.send(node, source, TxnRead(KvScan(b"k", b"l", 1_000, rig.take_ts())), client=slow)
+        rig.run_until(node.store.long_reads)
+    merge(rig, source.id, 1)
+    row = rows.encode_version(rows.PUT, restored_ts, 1, restored_ts, b"restored")
+    rig.do(Write([(PUT, TXN_LATEST, rows.encode_key(key), row) for key in keys], 5_000))
+    assert token not in node.answers
+    slow.unsent_bytes = 0
+    assert [key for key, _ in rig.answered(token).pairs] == [b"k", b"kz"]
+    assert len(rig.do(TxnRead(KvBatchGet(keys, rig.take_ts()))).pairs) == len(keys)
+    assert set(keys) <= set(scan(rig))
 
 
 @pytest.mark.thorough

@@ -38,9 +38,9 @@ class SkippingView(RangesView):
         "_engine_view",
         "_is_kept",
         "_known",
+        "_latest",
         "_open",
         "_range_records",
-        "_sparse",
         "_ts",
         "_values",
         "_values_due",
@@ -63,7 +63,8 @@ class SkippingView(RangesView):
         self._range_records = range_records
         self._engine = engine
         self._engine_view = engine_view
-        self._sparse = sparse
+        self._latest = sparse.latest
+        """Once the store forgets its ranges, this read adds none: its replica may be gone, with outdated tombstones."""
         self._ts, self._version = ts, max(ts, version)
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
         self._is_kept = False
@@ -83,7 +84,7 @@ class SkippingView(RangesView):
         end = end or _ABOVE_EVERY_KEY
         keys = [key for key, _ in self.scan(_LOCKS, start, end, limit=LIVE_MAX)]
         locks = SparseFamily([SparseRange(start, end, live=keys)]) if len(keys) < LIVE_MAX else SparseFamily()
-        self._known = {_LATEST: self._sparse.latest.copy(start, end), _LOCKS: locks}
+        self._known = {_LATEST: self._latest.copy(start, end), _LOCKS: locks}
         self._is_kept = True
 
     def get(self, cf: str, key: bytes) -> bytes | None:
@@ -138,7 +139,7 @@ class SkippingView(RangesView):
     def rows_together(self, ranges: Ranges, reverse: bool, limit: int) -> list[Rows] | None:
         """See RangesView. Only ``scan`` uses and remembers sparse ranges, so it gets whatever may be one."""
         bounds = ranges[0][0], ranges[-1][1]
-        if self._is_kept or next(self._sparse.latest.pieces(*bounds, False), None) != (*bounds, None):
+        if self._is_kept or next(self._latest.pieces(*bounds, False), None) != (*bounds, None):
             return None
         try:
             found = self._engine.scan_each(_LATEST, ranges, reverse, limit, TRACES_MAX)
@@ -197,11 +198,10 @@ class SkippingView(RangesView):
 
     def _explore_again(self, start: bytes, end: bytes, reverse: bool, limit: int) -> None:
         """Remember a piece that is sparse in the snapshot, as it is now."""
-        family = self._sparse.latest
-        for low, high, known in family.pieces(start, end, reverse):
+        for low, high, known in self._latest.pieces(start, end, reverse):
             if known is None:
                 with suppress(TooManyDeleted):
-                    self._explore(_LATEST, family, low, high, reverse, limit)
+                    self._explore(_LATEST, self._latest, low, high, reverse, limit)
 
     def _is_sparse(self, rows: Rows, shown: Rows) -> bool:
         least = max(GONE_MIN, len(rows) * 3 // (4 if shown is rows else 5))
