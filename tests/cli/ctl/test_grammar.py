@@ -16,6 +16,7 @@ from flaredb.pd.cluster.schedule_messages import (
     AddScheduler,
     CancelOperator,
     CancelRemoveStore,
+    ListOperators,
     ListSchedulers,
     PauseScheduler,
     RemovePeerOp,
@@ -109,7 +110,8 @@ async def test_a_drain_is_called_off_only_if_there_is_one(ctl: CtlRig) -> None:
     assert ran.err == "flaredb: store 2 is Up, not Offline: there is no drain to cancel\n"
     await ctl.done("store", "delete", "2")
     await ctl.done("store", "cancel-delete", "2")
-    assert ctl.fake.asked == [RemoveStore(StoreId(2)), CancelRemoveStore(StoreId(2))]
+    orders = [item for item in ctl.fake.asked if not isinstance(item, ListOperators)]  # PD's facts read those
+    assert orders == [RemoveStore(StoreId(2)), CancelRemoveStore(StoreId(2))]
 
 
 async def test_common_options_stand_anywhere(ctl: CtlRig) -> None:
