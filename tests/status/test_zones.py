@@ -101,9 +101,16 @@ def test_a_learner_of_pd_does_not_count():
     ],
 )
 def test_a_drain_that_lowers_what_is_survived_has_a_warning(facts, warned, words):
-    warnings = drain_warnings(facts, ())
+    warnings = drain_warnings(facts)
     assert set(warnings) == warned
     assert all(words in warning for warning in warnings.values())
+
+
+def test_a_passing_outage_does_not_silence_the_warning_of_a_drain():
+    well = zoned("abcc", (1, 2, 3), location_labels=("host",))
+    lagging = replace(well, regions=(replace(well.regions[0], pending=frozenset({2})),))
+    for facts in (well, lagging, with_store(well, 2, reach=Reach.GONE)):
+        assert "no longer survives the failure of a zone" in drain_warnings(facts).get(1, "")
 
 
 def test_the_removal_of_a_member_has_a_warning_unless_as_much_is_survived():

@@ -21,7 +21,7 @@ from flaredb.status.zones import drain_warnings
 def json_view(facts: ClusterFacts | None, verdict: Verdict) -> dict[str, Any]:
     """The whole result. Names carry their units. ``facts`` is None if PD did not answer."""
     facts, counts = facts or ClusterFacts((), ()), verdict.counts
-    warnings = drain_warnings(facts, verdict.gone)
+    warnings = drain_warnings(facts)
     return {
         "verdict": verdict.level.name.lower(),
         "sentence": verdict.sentence,

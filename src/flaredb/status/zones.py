@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 
 from flaredb.model.labels import HOST_LABEL, ZONE_LABEL
 from flaredb.model.survival import failures_survived, failures_survived_at_best
-from flaredb.status.facts import ClusterFacts, StoreFacts
+from flaredb.status.facts import ClusterFacts, RegionFacts, StoreFacts
 from flaredb.status.failure_domains import (
     member_domain,
     region_groups,
@@ -76,10 +77,13 @@ def _leader_notes(facts: ClusterFacts, gone: Collection[int]) -> Iterator[str]:
         yield f"Stores outside the {setting} lead {named_regions(away)}: flaredb ctl why region {first}."
 
 
-def drain_warnings(facts: ClusterFacts, gone: Collection[int]) -> dict[int, str]:
+def drain_warnings(facts: ClusterFacts) -> dict[int, str]:
     """For each store whose drain would lower what the regions survive, or empty the leader-zones: that in words."""
     staying = [store for store in facts.stores if store.state != "Offline"]
-    now = {kind: min((failures_survived(*at) for at in region_groups(facts, gone, kind)), default=0) for kind in KINDS}
+    # A drain lasts, so a replica that is away or lags counts as sound until PD gives its store up.
+    placed = replace(facts, regions=tuple({at.voters: RegionFacts(at.id, at.voters) for at in facts.regions}.values()))
+    lost = {store.id for store in facts.stores if store.state == "Down"}
+    now = {kind: min((failures_survived(*at) for at in region_groups(placed, lost, kind)), default=0) for kind in KINDS}
     before = {
         kind: max(now[kind], _at_best(facts, staying, kind)) if _spreads_by(facts, kind) else now[kind]
         for kind in KINDS

@@ -11,7 +11,6 @@ from flaredb.model.labels import HOST_LABEL
 from flaredb.status.facts import ClusterFacts
 from flaredb.status.failure_domains import store_domain
 from flaredb.status.pd_http import NoFacts, Pd
-from flaredb.status.verdict import gone_stores
 from flaredb.status.zones import drain_warnings, member_removal_warning
 
 
@@ -19,7 +18,7 @@ def confirm_drain(pd: Pd, store_id: int) -> None:
     """Ask if the cluster would survive less without the store. Errors: Abort; UsageError without a terminal."""
     facts = _facts(pd, "Drain it?")
     if len({(store.zone, store_domain(store, HOST_LABEL)) for store in facts.stores}) > 1:
-        _confirm(drain_warnings(facts, gone_stores(facts.stores)).get(store_id, ""), "Drain it?")
+        _confirm(drain_warnings(facts).get(store_id, ""), "Drain it?")
 
 
 def confirm_member_removal(pd: Pd, kind: str, value: str) -> None:
