@@ -1,7 +1,5 @@
 """``python -m bench WHAT ...``: measurements anyone can run; ``python -m bench WHAT --help`` tells the options."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 

@@ -4,8 +4,6 @@ The site works as files, without a web server or the internet. Pages keep their 
 they are. Each source file or folder that a page links to gets a page too, because a browser would download the file.
 """
 
-from __future__ import annotations
-
 import html
 import os
 import re

@@ -3,8 +3,6 @@
 Metrics of stores have the label job="tikv", those of PD job="pd", as in deploy/monitoring/prometheus.yml.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes the reference of settings and errors from the code: python scripts/gen_docs.py [--check]."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -3,8 +3,6 @@
 Griffe reads the Python API, click formats the commands' help, and metrics are read from their definitions.
 """
 
-from __future__ import annotations
-
 import ast
 import gc
 import re

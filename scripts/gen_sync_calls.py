@@ -1,7 +1,5 @@
 """Writes src/flaredb/_sync/ from the asyncio client and recipes: python scripts/gen_sync_calls.py [--check]."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

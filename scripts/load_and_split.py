@@ -6,8 +6,6 @@ Python client while they split, and compares a full scan with what was written.
 Exits with 1 and one line that says what is wrong, if anything is.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

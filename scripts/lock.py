@@ -3,8 +3,6 @@
 The lists hold for every Python and platform that pyproject.toml names: what only some need has a marker.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

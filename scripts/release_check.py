@@ -5,8 +5,6 @@ touch: those start anew, and the others keep what has passed. The logs of failed
 To run a part again for the same commit, delete its files.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import fcntl

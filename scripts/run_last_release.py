@@ -4,8 +4,6 @@ tests/releases/last_release.toml lists the tests, the internal names that have c
 expected to fail. Arguments go to pytest; paths below tests/ replace the list.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Runs seeds of the simulator for a given time. The commit decides the first seed, so each commit tries others."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 A real cluster serves a small shop until the heat map has its 15 minutes of history. The script needs Chromium.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -1,7 +1,5 @@
 """What holds for all tests: settings, temporary files, the fork server, and how tests are collected and ordered."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import gc

@@ -8,8 +8,6 @@ both run at once, are loaded in turns, and told are the medians of the rounds' r
 workload that each is meant for instead (gains.py). --off each does that for all of them, one at a time.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Gives each optimisation the workloads that it is meant for, and measures what it gains there."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Delays TCP connections. Unlike the links of ``bench network``, this needs no root."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator

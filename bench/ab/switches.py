@@ -1,7 +1,5 @@
 """Applies the simulator's switches to real servers and clients, which have none of their own."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Real clusters, with optimisations on and off, get the same calls in turns."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

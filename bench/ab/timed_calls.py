@@ -1,7 +1,5 @@
 """The client of ``timed.py``: a process that repeats the calls of one workload whenever it is told to."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

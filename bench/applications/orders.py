@@ -12,8 +12,6 @@ tenants  each warehouse has a view with its tables, and a region; the price list
 tables   each table has a region, as in a large database
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import statistics

@@ -4,8 +4,6 @@ The transactions are written plainly on purpose: it is the database's job to mak
 the last release has, since ``--before`` runs them with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, fields, replace
 from itertools import product

@@ -1,7 +1,5 @@
 """Checks the books of orders_app.py: whatever a transaction has written to several tables must agree."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """orders_app.py on PostgreSQL. Each call of a table is one statement, and ``update`` is two."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 It responds to each line of JSON with one, and ends with its input. The first line has the arguments of ``work``.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import sys

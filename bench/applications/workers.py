@@ -25,8 +25,6 @@ load         1,000 new pairs in one transaction; in PostgreSQL by executemany, n
 load_table   the same with records
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import json

@@ -1,7 +1,5 @@
 """The calls that ``python -m bench workers`` measures, as a program would write them for FlareDB and for PostgreSQL."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from itertools import count

@@ -1,7 +1,5 @@
 """The calls of workers_calls.py, as a program would write them for MongoDB and for etcd."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import grpc

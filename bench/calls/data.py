@@ -4,8 +4,6 @@ The figure is the CPU time of the client and one store, without the import of py
 index. Each ratio is the median of those of the rounds. The commands run once, and also show their peak memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import subprocess

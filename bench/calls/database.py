@@ -1,7 +1,5 @@
 """The gets, puts and transfers that `spread` and `store_costs` make on a database."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -10,8 +10,6 @@ With ``--before ../other/src``, only starts are compared, with that version of F
 The sides take turns, and each ratio is the median of those of the rounds. Linux only.
 """
 
-from __future__ import annotations
-
 import argparse
 import compileall
 import json

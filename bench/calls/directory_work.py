@@ -1,7 +1,5 @@
 """One round of ``python -m bench directory`` for one database, in a process of its own. It prints JSON."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -6,8 +6,6 @@ it calls, and by function alone. Calls into compiled code (RocksDB, gRPC, socket
 makes them, and so does the time for which such a thread is given no core.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The records of the table that `spread` reads and writes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from hashlib import blake2b

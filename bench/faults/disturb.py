@@ -1,7 +1,5 @@
 """What one client can ask of a store that is hard on others: ``python -m bench.faults.disturb WHAT PD``."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

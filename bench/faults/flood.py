@@ -3,8 +3,6 @@
 It prints its calls per second.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -8,8 +8,6 @@ The store has a core for itself, and run as root the neighbour goes first on the
 not who gets a core. Puts wait for the disk: --data-dir /dev/shm leaves it out.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 bench/README.md describes the parts and the columns.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

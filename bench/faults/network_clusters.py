@@ -1,7 +1,5 @@
 """FlareDB and etcd on the hosts of network_links.py, with all leaders on the first, and the same calls for both."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from abc import ABC, abstractmethod

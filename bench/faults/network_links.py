@@ -4,8 +4,6 @@ A host is a network namespace whose only route leads to a TUN device. A child pr
 devices, so the kernel needs no netem. The namespaces have no names, and vanish with their processes.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import heapq

@@ -10,8 +10,6 @@ more clients put values of 256 kB; writes count as served only once the store ha
 clients and that host cannot reach the host of PD's leader. --faults and --victims choose the rows.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import os

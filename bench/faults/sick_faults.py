@@ -1,7 +1,5 @@
 """Faults of one server process, for sick.py. Those of its disk and network need Linux and a C compiler."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Faults of the links between hosts, for sick.py. They need what network_links.py needs."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -5,8 +5,6 @@ longer than on this machine's disk, or as much longer as the row says. After ``-
 the median of a lone caller's puts and commits, and the elections of their region meanwhile.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

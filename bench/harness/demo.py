@@ -1,7 +1,5 @@
 """Waiting for a cluster, and keeping it as it is."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

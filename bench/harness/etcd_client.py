@@ -3,8 +3,6 @@
 Not a client to use; a bound. A real one builds requests as objects, keeps leases, retries and checks, and is slower.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

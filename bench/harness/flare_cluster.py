@@ -1,7 +1,5 @@
 """The FlareDB cluster that benchmarks start: PD and durable stores, as processes on this machine."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, nullcontext

@@ -1,7 +1,5 @@
 """What a measurement was made on, and what processes use of it."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

@@ -4,8 +4,6 @@ A write waits for the journals of a majority. All other settings are MongoDB's d
 no diagnostics, which would take CPU time from every side. A debug build is refused.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import os

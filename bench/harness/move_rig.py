@@ -1,7 +1,5 @@
 """A cluster whose regions are moved for measurements: filled, ordered about, watched from logs and /proc."""
 
-from __future__ import annotations
-
 import json
 import re
 import threading

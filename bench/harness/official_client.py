@@ -1,7 +1,5 @@
 """TiKV's official Python client. Its wheels are for Python 3.11 only, so it runs in a process of that Python."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import functools

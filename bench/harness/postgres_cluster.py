@@ -3,8 +3,6 @@
 Like a majority of three stores, that puts every commit on two disks. All other settings are PostgreSQL's defaults.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """How benchmarks compare and report: sides take turns, and a ratio pairs the figures of one round."""
 
-from __future__ import annotations
-
 import re
 import statistics
 import time

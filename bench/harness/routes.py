@@ -1,7 +1,5 @@
 """What a load generator needs to know of a cluster: its regions, their leaders and addresses, asked of PD."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

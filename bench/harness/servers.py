@@ -1,7 +1,5 @@
 """The CPU time, memory and disk that the servers of a cluster use."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The workloads of ``bench overload``, and programs that offer them. They run on real and on virtual cores."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ The clients are four programs with many tasks, or many workers with one call at 
 arrive meanwhile. With --real, three programs and the servers share this machine's cores.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

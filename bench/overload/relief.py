@@ -7,8 +7,6 @@ The real servers and four programs run on virtual cores with default settings, a
 a share of a core, so that few calls fill it. Run it on an idle machine, because the cores' speed follows the machine's.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -4,8 +4,6 @@ The costs are CPU seconds of real stores, from ``python -m bench store_costs``. 
 have arrived as one batch. So the more wait, the fewer steps, log entries and syncs each of them costs.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 READ, ROW_READ, READ_STEP = 30e-6, 12e-6, 390e-6

@@ -4,8 +4,6 @@ It insists on what real groups insist on: orders at the exact epoch, a living qu
 of a leader. An order that breaks that, though PD could have known better, fails the run at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from random import Random

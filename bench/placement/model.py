@@ -6,8 +6,6 @@ CPU time, a change of leader interrupts nothing, and clients take no CPU time. P
 Its timestamps and heartbeats can limit the rate. Its scheduling is only timed, so that a seed decides the result.
 """
 
-from __future__ import annotations
-
 import gc
 import time
 from bisect import bisect_left

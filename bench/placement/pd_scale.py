@@ -7,8 +7,6 @@ protobuf and PD's own replication.
 A store that joins gets four replicas per COPY_MS, so its share of 100,000 regions takes 100 virtual minutes.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import resource

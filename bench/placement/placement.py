@@ -3,8 +3,6 @@
 Without a scenario it runs them all, with and without zones. model.py says what is modelled.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Iterator

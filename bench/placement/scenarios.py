@@ -1,7 +1,5 @@
 """What happens to a modelled cluster. Each scenario returns its model and one figure, which its docstring explains."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from random import Random

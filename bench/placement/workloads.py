@@ -1,7 +1,5 @@
 """What the model's clients do: a fixed set of transactions, each as likely as any other."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

@@ -8,8 +8,6 @@ is measured in virtual time: the stores are stepped whenever they want to be, as
 divided by the time that passed for them.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import gc

@@ -7,8 +7,6 @@ With few regions some 80 puts share a log entry, and with a thousand hardly any 
 awake regions beat 20,000 times a second).
 """
 
-from __future__ import annotations
-
 import argparse
 from contextlib import ExitStack
 from dataclasses import asdict

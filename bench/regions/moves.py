@@ -13,8 +13,6 @@ race:   only if named. All three replicas of a database of --mib move while one 
         default election timeout and with FlareDB's, and --etcd the kills of etcd's leader
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import time

@@ -3,8 +3,6 @@
 A writer begins at the kill and tries until a write is acknowledged. The killed member then starts again and catches up.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import time

@@ -4,8 +4,6 @@ Each side runs alone, with default settings, six data servers and no balancing o
 rows, and a call lasts until one of its attempts is acknowledged. At the end, its rows are read and all are counted.
 """
 
-from __future__ import annotations
-
 import random
 import signal
 import statistics

@@ -4,8 +4,6 @@ The plain copy sends the bytes in pieces of 256 KiB through asyncio and writes t
 Sender and receiver are two processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Splits a raw region at many keys with one request to its leader."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import grpc

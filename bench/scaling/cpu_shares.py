@@ -1,7 +1,5 @@
 """Gives each of some processes the same small share of a core, by a control group of its own."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

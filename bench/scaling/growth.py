@@ -10,8 +10,6 @@ All the while, another client gets and puts single rows. The run fails if a row 
 if a call fails or a single one takes a second. If a step fails, the next ones still run. The servers' logs are kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import multiprocessing

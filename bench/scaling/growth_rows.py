@@ -1,7 +1,5 @@
 """The rows of ``bench growth``, and its clients. Each of these runs in a process of its own."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Sequence

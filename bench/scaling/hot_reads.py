@@ -7,8 +7,6 @@ By default each process has a virtual core (virtual_cores.py). With --real the s
 share of a core each, as in ``python -m bench spread``. That needs Linux and root.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

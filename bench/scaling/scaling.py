@@ -10,8 +10,6 @@ and PD places them while the servers run slowly. Each cluster is compared with t
 for each store, and with three that have as many in total. The clusters take turns, so a busy machine affects all alike.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import gc

@@ -3,8 +3,6 @@
 ``python -m bench scaling --save`` adds points to the file. The plot is written beside it, as SVG.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from itertools import cycle, groupby

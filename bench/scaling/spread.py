@@ -17,8 +17,6 @@ and PD's default settings, and PD is given no order. A run ends when neither PD 
 periods.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import time

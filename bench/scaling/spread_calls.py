@@ -1,8 +1,6 @@
 """The simple workloads of ``python -m bench spread``: many clients, each with its own connections and one call at a
 time, as the workers of a web application have. They are asyncio clients, so that a few processes can hold them all."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """What ``python -m bench spread`` records of its two clusters in each period, and how it reports that."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

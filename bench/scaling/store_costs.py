@@ -8,8 +8,6 @@ One of three stores leads all regions, so that its costs are a leader's, and tho
 and times are per call. "loop" is the time of the store's main thread, and the other times include all threads.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -4,8 +4,6 @@ Unlike in a seed, nothing is checked and no run repeats exactly. The simulated s
 kernel's. Engines are in memory, and other threads and Python's cyclic collector cost nothing.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Coroutine, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Transactional rows taken back to an earlier moment: readers see what they would have seen then."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from random import Random

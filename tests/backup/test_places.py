@@ -1,7 +1,5 @@
 """Places for backups: manifests, chunks, damage, and what --keep deletes."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Backups in a bucket of SeaweedFS, an S3-compatible server, on this machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

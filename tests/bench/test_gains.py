@@ -1,7 +1,5 @@
 """``bench ab --off``: every optimisation has a workload and a published row, and its switch works."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The compiled generator of load and the benchmarks that use it, run tiny; no figure is judged."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """``bench growth``, run tiny so that it cannot rot; no figure is judged."""
 
-from __future__ import annotations
-
 import math
 from unittest.mock import Mock
 

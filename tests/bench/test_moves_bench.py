@@ -1,7 +1,5 @@
 """Figures of moves, run tiny on real clusters so that they cannot rot; no figure is judged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

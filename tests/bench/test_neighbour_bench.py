@@ -1,7 +1,5 @@
 """A neighbour's worst day, run tiny on a real store so that it cannot rot; no figure is judged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Real processes with TLS over slow links. Bytes, elections and rows are judged, and no time."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The benchmarks of a growing cluster and of a store's costs, run tiny so that they cannot rot; no time is judged."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

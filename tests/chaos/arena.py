@@ -1,7 +1,5 @@
 """A cluster under load that faults can be played on, and what must hold when they are over."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import tomllib

@@ -5,8 +5,6 @@ transactions that only read, and look for the last transfers that had been ackno
 must explain every balance.
 """
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from typing import Any

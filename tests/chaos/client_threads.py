@@ -1,7 +1,5 @@
 """Clients in threads of their own, which work until they are told to stop."""
 
-from __future__ import annotations
-
 import random
 import threading
 from collections.abc import Callable, Iterator, Sequence

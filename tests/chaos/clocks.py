@@ -3,8 +3,6 @@
 On Debian: apt-get install libfaketime.
 """
 
-from __future__ import annotations
-
 import glob
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A power cut: the process is stopped, the file behind the disk is copied as it is
 disk's place. What the system had only in memory is lost, as it would be: `commit=300` keeps it from writing early.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

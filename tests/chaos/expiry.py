@@ -3,8 +3,6 @@
 Times are those of this process's monotonic clock, which no fault sets.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -1,7 +1,5 @@
 """The faults, each a function that hurts one running cluster and mends it again, also when something breaks inside."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Callable, Iterator, Sequence

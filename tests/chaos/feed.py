@@ -3,8 +3,6 @@
 Each transaction counts in one region and leaves a note in the next, so a watcher knows exactly which event must come.
 """
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from typing import Any

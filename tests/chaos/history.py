@@ -1,7 +1,5 @@
 """What clients of a real cluster asked and were told, recorded so that a checker can judge it."""
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 from dataclasses import dataclass

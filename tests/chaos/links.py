@@ -4,8 +4,6 @@ Bytes that are held arrive when the link is open again, as TCP would deliver the
 kernel, so processes need not know anything about it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Clients at work: the official one, FlareDB's own, plain calls, and readers that know one store only."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Lost packets, by rules of the system's own filter for single ports of this machine. Needs root and iptables."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterable, Iterator

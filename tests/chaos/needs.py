@@ -1,7 +1,5 @@
 """What a fault needs of the machine, and why a test that lacks it is skipped."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Faults of the network between stores, PD and clients."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 

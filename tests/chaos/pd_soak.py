@@ -6,8 +6,6 @@ tries again. Exit status 1: a timestamp was not above all that were known when i
 call took longer.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -1,7 +1,5 @@
 """A client that sends each operation once, to one store, and records what became of it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A Lock has one holder and fences the former ones; a Queue's jobs are finished once; a Counter counts once."""
 
-from __future__ import annotations
-
 import random
 import time
 from functools import partial

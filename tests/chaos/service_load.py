@@ -3,8 +3,6 @@
 Arguments: requests per second. The cluster is that of FLAREDB_URL. In the end it prints one line of JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

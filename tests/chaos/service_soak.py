@@ -5,8 +5,6 @@ The cluster's logs are kept then. Only one store and one member of PD are ever k
 processes has the whole run to grow.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

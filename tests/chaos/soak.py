@@ -6,8 +6,6 @@ cluster all data is checked and the replicas are compared (arena.Arena.finish). 
 Exit status 1: something was lost, a sum was wrong, or a cluster broke; its logs are kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Slow, failing and forgotten syncs of a running process, by strace, which ends with the block."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Each fault once in `make thorough`; for FLAREDB_SOAK_SECONDS, shared among the faults, in `make soak`."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

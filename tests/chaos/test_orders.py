@@ -1,7 +1,5 @@
 """The application of ``bench orders`` keeps its books while regions split and move, and servers are killed."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from functools import partial

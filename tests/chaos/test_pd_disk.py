@@ -1,7 +1,5 @@
 """PD's disk fails or becomes read-only: PD stops and says why, and goes on afterwards. On a full one it serves."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager

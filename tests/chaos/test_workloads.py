@@ -1,7 +1,5 @@
 """The checks of the database's workloads notice what they are there for."""
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
 

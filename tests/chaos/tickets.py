@@ -3,8 +3,6 @@
 Nothing but the check of their reads keeps two of them from drawing the same number.
 """
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """What the clients of ``flaredb.open`` share: a database, threads, and the outcomes of their calls."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Command lines on rows in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cli.rig import Rig

@@ -1,7 +1,5 @@
 """Runs command lines in this process, on rows in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 from dataclasses import dataclass

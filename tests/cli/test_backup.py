@@ -1,7 +1,5 @@
 """``flaredb backup`` on a place with several backups, without a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """``flaredb kv check-table`` needs no code of the application."""
 
-from __future__ import annotations
-
 import json
 
 from flaredb.testing import MemoryDatabase

@@ -1,7 +1,5 @@
 """The command line: flags become settings, and every refusal is one line that says what to change."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import types

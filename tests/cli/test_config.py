@@ -1,7 +1,5 @@
 """``flaredb config`` and ``flaredb completion``."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

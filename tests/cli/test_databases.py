@@ -1,7 +1,5 @@
 """The commands on a database, by URL (in memory) and by path."""
 
-from __future__ import annotations
-
 import json
 import math
 

@@ -1,7 +1,5 @@
 """FLAREDB_DATA and --data, and the move of raw data into the database that docs/reference/raw.md describes."""
 
-from __future__ import annotations
-
 import math
 import re
 

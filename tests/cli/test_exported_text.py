@@ -1,7 +1,5 @@
 """Users' text stays text in spreadsheets and terminals, and comes back as the same bytes."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """``flaredb kv import`` and ``export``: what is read back, bad lines, going on after an error."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Export, import, count and delete with raw data, the database and expiry times."""
 
-from __future__ import annotations
-
 import json
 import math
 

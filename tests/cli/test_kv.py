@@ -1,7 +1,5 @@
 """``flaredb kv`` on rows in memory: reading, writing, and what is refused."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

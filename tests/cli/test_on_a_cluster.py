@@ -1,7 +1,5 @@
 """The command line as processes, on a cluster of processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Input that cannot be stored is refused while it is read."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """Files as people save them: each is imported like the clean one, or the command says what is wrong."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from types import SimpleNamespace

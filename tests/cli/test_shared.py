@@ -1,7 +1,5 @@
 """What all commands share: notation, forms of output, words, exit statuses."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """``flaredb shell`` on rows in memory: lines, words, exit statuses, completion, history."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

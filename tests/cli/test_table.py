@@ -1,7 +1,5 @@
 """``flaredb table``: tables without the code of their application."""
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import dataclass, field, replace

@@ -1,8 +1,6 @@
 """An import that succeeds leaves rows that the application can use, or says what it could not verify."""
 # ruff: noqa: F811
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime, time, timedelta

@@ -1,7 +1,5 @@
 """An import's result does not depend on its batches or on failures, and a dry run foretells it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

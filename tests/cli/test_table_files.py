@@ -1,7 +1,5 @@
 """``flaredb table import`` loads files as pandas, R and spreadsheets save them, or names the option that does."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import make_dataclass

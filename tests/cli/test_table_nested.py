@@ -1,7 +1,5 @@
 """Commands and the console use and maintain nested indexes without the class."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import make_dataclass
 

@@ -1,7 +1,5 @@
 """``flaredb kv import`` of the keys of tables leaves their indexes right."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.cli.files import importing

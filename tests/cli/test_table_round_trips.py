@@ -1,8 +1,6 @@
 """A table's own export imports, whichever classes have written its rows."""
 # ruff: noqa: F811
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Literal
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Commands never take a row of an older version for one of the current version."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Commands find the tables of views."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import dataclass

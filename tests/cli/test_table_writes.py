@@ -1,8 +1,6 @@
 """``flaredb table put``, ``delete`` and ``drop``."""
 # ruff: noqa: F811
 
-from __future__ import annotations
-
 import pytest
 
 import flaredb

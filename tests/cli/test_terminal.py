@@ -1,7 +1,5 @@
 """No text of another process can command the terminal that it is printed on."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The tour's own parts: its data, its comparison, its report, and what it says of losses. No processes."""
 
-from __future__ import annotations
-
 import io
 import unicodedata
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Transactions on the command line: begin, commit and rollback in the shell."""
 
-from __future__ import annotations
-
 from flaredb.cli.grammar import Session
 from flaredb.cli.shell.caller import ShellCaller
 from flaredb.cli.shell.lines import Lines

@@ -1,7 +1,5 @@
 """An asyncio client called from synchronous tests: every call runs to its end on a loop of the test's."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 ``db`` is a synchronous client whose key space is empty.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -1,7 +1,5 @@
 """The cluster that the client's tests share, and event loops."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Drives a plan by hand: a test says what each step's outcome is, time passes only where it says so."""
 
-from __future__ import annotations
-
 import random
 from bisect import insort
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Who leads, asked of PD until it answers: it may stand still for a while, or not have heard of a leader yet."""
 
-from __future__ import annotations
-
 from flaredb.local.probe import ProbeFailed
 from flaredb.local.waiting import wait_until
 from flaredb.testing import Cluster

@@ -1,7 +1,5 @@
 """What is accepted, and how the rest is refused."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -11,6 +11,8 @@ import subprocess
 import sys
 import typing
 from collections.abc import Callable
+from contextlib import suppress
+from unittest import mock
 
 import pytest
 
@@ -92,15 +94,39 @@ def parts_of(hint):
             yield from parts_of(argument)
 
 
-@pytest.mark.thorough
-def test_the_hints_of_the_api_and_of_what_it_returns_are_types():
+def exported():
     modules = [importlib.import_module(f"flaredb{name}") for name in MODULES]
-    left = [
+    return [
         value
         for module in modules
         for name, value in inspect.getmembers(module, is_own)
         if name in getattr(module, "__all__", ()) or value.__module__ == module.__name__
     ]
+
+
+def test_signatures_help_and_mocks_need_no_name_that_only_type_checkers_see():
+    values = set(exported())
+    methods = {method for kind in filter(inspect.isclass, values) for method in filter(is_own, methods_of(kind))}
+    assert len(methods) > 300
+    for value in values | methods:
+        with suppress(ValueError):  # a built-in constructor has no signature
+            inspect.signature(value)
+        inspect.get_annotations(value)
+    assert "scan(" in pydoc.render_doc(flaredb.Database, renderer=pydoc.plaintext)
+    for value in (flaredb.open, flaredb.Database):
+        mock.create_autospec(value)
+
+
+@pytest.mark.thorough
+def test_every_public_name_has_help_and_can_be_mocked():
+    for value in set(exported()):
+        pydoc.render_doc(value)
+        mock.create_autospec(value)
+
+
+@pytest.mark.thorough
+def test_the_hints_of_the_api_and_of_what_it_returns_are_types():
+    left = exported()
     seen, failed = set(), []
     while left:
         if (value := left.pop()) in seen or value.__module__ in INTERNAL:

@@ -1,7 +1,5 @@
 """Reads of large rows ask for as much as an answer holds, and for less where it was too much."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

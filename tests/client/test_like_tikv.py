@@ -1,7 +1,5 @@
 """Calls on a store that behaves as TiKV 8.5 does: they do what they say, or raise NotSupportedError."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """Changes of one value on servers that do not know them: TiKV's."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What the client does not do to the stores of a real TiKV."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator
 

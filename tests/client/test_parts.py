@@ -1,7 +1,5 @@
 """Calls that go to several regions and fail half-way: the error tells what was done and what is unknown."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Everything that a call raises or returns passes between processes: multiprocessing.Pool hangs on what does not."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 from collections.abc import Callable

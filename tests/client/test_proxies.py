@@ -1,7 +1,5 @@
 """What a link concludes from the answers of a proxy that has passed a write on. The frames are scripted."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Region errors there and back: what the wire makes of them, the client reads as the same."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model import errors

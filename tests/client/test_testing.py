@@ -1,7 +1,5 @@
 """flaredb.testing itself: clusters come, are hurt, and go without a trace."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -5,8 +5,6 @@
 
 # ruff: noqa: PT012  (the body of a transaction is what must fail at its end)
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A machine for install.sh: a temporary directory, with stand-ins for the commands that it runs."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

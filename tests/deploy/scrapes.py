@@ -1,7 +1,5 @@
 """Every configuration of Prometheus that the project ships or describes."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import urllib.parse

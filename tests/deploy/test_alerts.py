@@ -1,7 +1,5 @@
 """Each alert fires for its fault, and for nothing else. Prometheus's own tool evaluates the rules."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

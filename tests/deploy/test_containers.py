@@ -3,8 +3,6 @@
 Images and volumes are not tested. test_kubernetes.py gives the manifests to Kubernetes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Wherever install.sh fails, the former release can start."""
 
-from __future__ import annotations
-
 import fcntl
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The image in a container engine, by compose.yaml, if there are an engine and the image."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 tests/docs/test_deploy.py runs it on machines.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from datetime import timedelta

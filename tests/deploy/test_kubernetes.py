@@ -1,7 +1,5 @@
 """kubernetes.yaml, with the real API server and controller. Without nodes, the tests say which pods are ready."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """The dashboard and the alerts ask for metrics that a cluster exports, and Prometheus understands them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """FlareDBUnhealthy gets its metric with every scrape configuration. test_containers.py tries those of containers."""
 
-from __future__ import annotations
-
 import re
 import urllib.parse
 

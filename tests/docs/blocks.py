@@ -9,8 +9,6 @@
 text                           a file of another program, which nothing runs
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A shell in which the clusters of a document have TLS and rights, and its data commands a client's certificate."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

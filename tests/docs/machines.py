@@ -3,8 +3,6 @@
 A shell that follows the document is on a further machine, from which `ssh` and `scp` lead to the others.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

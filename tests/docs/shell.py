@@ -1,7 +1,5 @@
 """A bash that runs the commands of a document, one after the other, and what it starts."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

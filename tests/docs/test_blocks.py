@@ -1,7 +1,5 @@
 """Every fenced block of README.md and docs/ is run: consoles as typed, settings as read, Python in test_guide.py."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path

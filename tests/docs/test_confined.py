@@ -1,7 +1,5 @@
 """The manual's procedures for clusters once more, with TLS and rights."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.docs.confined_shell import ConfinedShell

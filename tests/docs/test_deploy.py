@@ -1,7 +1,5 @@
 """docs/deploy.md, as it stands: on four machines with a systemd and two cores each, and one where the reader types."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Follows the part of docs/recovery.md on a full disk, with real small file systems."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Follows the two applications of docs/reference/security.md, with FlareDB's client and with client-go."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

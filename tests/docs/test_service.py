@@ -1,7 +1,5 @@
 """The sample service in docs/examples works in a directory, and on a cluster while a store is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib.util
 import time

@@ -1,7 +1,5 @@
 """The site works in a browser when it is opened as a file, as `make site` says."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Follows the part on three zones of docs/reference/cluster.md, with a cluster of its own."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.local.waiting import wait_until

@@ -3,8 +3,6 @@
 A subclass provides the fixture `make`, a function that opens an engine on the same storage each time.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from random import Random

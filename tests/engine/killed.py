@@ -1,7 +1,5 @@
 """The directory that a killed process or a power cut would leave, taken from a running engine."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from pathlib import Path

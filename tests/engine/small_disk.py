@@ -1,7 +1,5 @@
 """A small disk for tests without privileges: the sizes are faked, and follow the files of a directory."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from types import SimpleNamespace

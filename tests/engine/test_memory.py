@@ -1,7 +1,5 @@
 """The engine in memory: the contract, and the disk that loses unsynced writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -1,7 +1,5 @@
 """The engine on RocksDB: the contract, damage, locks, what survives, and closing."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """An engine goes on beside a damaged table file, and never returns the rows that the file has replaced."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from random import Random
 

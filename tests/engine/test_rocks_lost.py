@@ -1,7 +1,5 @@
 """Files that the library opens without a word although something that was synced is gone from them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Memtables grow with the data, up to their limit."""
 
-from __future__ import annotations
-
 import random
 from contextlib import closing
 from dataclasses import replace

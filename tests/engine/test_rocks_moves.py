@@ -1,7 +1,5 @@
 """What sending and receiving snapshots does to the RocksDB engine's other users."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

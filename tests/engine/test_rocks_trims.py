@@ -1,7 +1,5 @@
 """The work and memory that range deletions cost do not grow with their number."""
 
-from __future__ import annotations
-
 import random
 from contextlib import closing
 from dataclasses import replace

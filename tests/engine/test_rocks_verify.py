@@ -1,7 +1,5 @@
 """The check of an engine's files, and the format of its logs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from random import Random
 

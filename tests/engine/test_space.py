@@ -1,7 +1,5 @@
 """The ballast and the reserve of the RocksDB engine, on a faked small disk."""
 
-from __future__ import annotations
-
 import os
 from random import Random
 

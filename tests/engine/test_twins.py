@@ -1,7 +1,5 @@
 """Both engines do the same under the same random operations; a plain dict is the judge of both."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

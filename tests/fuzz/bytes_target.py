@@ -1,7 +1,5 @@
 """Decoders of what arrives from stores, PD and disks: any bytes give a value or the one documented error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from random import Random

@@ -1,7 +1,5 @@
 """A store's records on disk, damaged between two lives: told at the start or at first use, never another exception."""
 
-from __future__ import annotations
-
 from random import Random
 
 from flaredb.engine.memory import MemoryEngine

@@ -1,7 +1,5 @@
 """A call without HTTP/2, as the handlers of a gRPC route see it; it records how the call ended."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.security.rights import Caller

@@ -5,8 +5,6 @@ second. Then a log that ends early, cut or zeroed to its end, looks as after a p
 earlier moment, whole batches of them: allowed, and counted. So is a MANIFEST whose end is damaged.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections import Counter

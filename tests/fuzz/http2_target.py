@@ -1,7 +1,5 @@
 """The gRPC port's connections without sockets: any bytes, frames of any content, conversations that go wrong."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A whole store behind its KV service, without sockets: handlers, decoders, core and engine, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from typing import Any

@@ -4,8 +4,6 @@ One seed, one sequence. Values come from three sources: limits (0, 1, 2^31, 2^63
 epochs that exist, so that a message gets past the first check), and chance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """A placement driver behind its gRPC handlers, without sockets, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from typing import Any

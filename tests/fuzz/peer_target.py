@@ -1,7 +1,5 @@
 """A store whose peers are all fuzz: frames and Raft messages of any content, into the core, in virtual time."""
 
-from __future__ import annotations
-
 from collections import deque
 from random import Random
 from typing import Any

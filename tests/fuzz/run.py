@@ -4,8 +4,6 @@ Prints, for each target, its cases and its speed, and how much this process has 
 target, seed and number are in the trace), or the process grew too much.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -3,8 +3,6 @@
 A failure names its target, seed and case; ``play(name, seed)`` plays the same cases again.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

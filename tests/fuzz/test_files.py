@@ -1,7 +1,5 @@
 """A store process whose files were damaged while it was down does not start, and says why."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What fuzzing has found, one case each: every one of these once ended the process."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

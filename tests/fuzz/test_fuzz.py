@@ -1,7 +1,5 @@
 """Bad input never kills a node: a slice of each target here, millions of cases by ``python -m tests.fuzz.run``."""
 
-from __future__ import annotations
-
 import os
 import time
 

@@ -1,7 +1,5 @@
 """HTTP paths and bodies that no honest client sends, to the status port and PD's API of real processes."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from pathlib import Path

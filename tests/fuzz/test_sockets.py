@@ -1,7 +1,5 @@
 """Bytes that no honest store or client sends, over real sockets: snapshot streams here, gRPC frames to real servers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """A client that moves money until it is killed: python -m tests.integration.bank_client URL NAME."""
 
-from __future__ import annotations
-
 import random
 import sys
 from typing import Any

@@ -1,7 +1,5 @@
 """Plain calls to PD and stores, as a client without cache and retries makes them; tests decide every field."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from types import TracebackType

@@ -1,7 +1,5 @@
 """A real cluster for tests: PD and several stores as processes, private ports, data in the test's directory."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Orders to PD, and looks at where replicas are and whether they are equal, for tests of moves on real processes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Backups of a running cluster, restored into others."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

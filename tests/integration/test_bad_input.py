@@ -1,7 +1,5 @@
 """What can be wrong from outside, tried on real processes: told in a line that names the cure, and nothing breaks."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import random

@@ -1,7 +1,5 @@
 """Money moves between accounts while stores and clients are killed and regions split: none is lost or made."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

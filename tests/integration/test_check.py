@@ -1,7 +1,5 @@
 """``flaredb ctl check`` on a cluster."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

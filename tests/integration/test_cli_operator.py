@@ -1,7 +1,5 @@
 """The operator's commands on a cluster of real processes: whole, and with a store less."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Replicas of real regions move between real stores: by order, by PD itself, and while processes are killed."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

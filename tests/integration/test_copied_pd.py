@@ -1,7 +1,5 @@
 """A copy of PD's directory beside the original, and a PD that has moved."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Damage that no client has met is found in the background, and mended from the other replicas."""
 
-from __future__ import annotations
-
 import os
 import urllib.request
 

@@ -1,7 +1,5 @@
 """``flaredb demo`` and its tour as a newcomer runs them: real processes, and nothing left behind."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

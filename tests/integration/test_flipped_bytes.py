@@ -1,7 +1,5 @@
 """Bytes flip in the files of real stores. No wrong row is served, and the procedures of docs/recovery.md lose none."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import contextmanager, suppress

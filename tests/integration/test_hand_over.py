@@ -1,7 +1,5 @@
 """A store that is told to stop hands its leaders over, so that clients notice almost nothing."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

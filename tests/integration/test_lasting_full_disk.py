@@ -1,7 +1,5 @@
 """Servers last on a disk that another program has filled, and can then still delete. `make soak` gives them longer."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

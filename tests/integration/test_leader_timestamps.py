@@ -1,7 +1,5 @@
 """A client that leaves timestamps to leaders, on real processes."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 

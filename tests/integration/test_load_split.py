@@ -1,7 +1,5 @@
 """A database on real processes is split by load, spread and merged again."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

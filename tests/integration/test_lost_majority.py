@@ -1,7 +1,5 @@
 """Two of three stores are lost for good: the cluster comes back from the third (docs/recovery.md)."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Regions of real stores merge: by request, under load, and while their leader is killed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path

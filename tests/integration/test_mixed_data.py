@@ -1,7 +1,5 @@
 """Raw and transactional data between each other, and regions that begin anywhere: every client sees all of its own."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

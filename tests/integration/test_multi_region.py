@@ -1,7 +1,5 @@
 """Several regions on three real stores: isolated from each other, routed by key, durable through every restart."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

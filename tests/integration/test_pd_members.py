@@ -1,7 +1,5 @@
 """Real PD members and an official client: the leader's death, and a single PD that grows to three."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A hundred damages in the directory of a killed store: it refuses to serve, or has every row. Wrong rows never."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

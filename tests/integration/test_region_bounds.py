@@ -3,8 +3,6 @@
 See docs/design/clients.md#region-bounds.
 """
 
-from __future__ import annotations
-
 import grpc
 import pytest
 from bench.harness.official_client import connected

@@ -1,7 +1,5 @@
 """Real stores split between tenants, and the official client reads and writes across those bounds."""
 
-from __future__ import annotations
-
 import pytest
 from bench.harness.official_client import connected
 

@@ -1,7 +1,5 @@
 """A real cluster with certificates: who gets into which port is what docs/reference/security.md says."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import subprocess

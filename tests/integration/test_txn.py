@@ -1,7 +1,5 @@
 """The official Python client's transactions on real processes, whose regions were split between raw keys."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Clusters go on with this release: server by server from the last one, and by a full stop from earlier ones."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tarfile

@@ -1,7 +1,5 @@
 """Sessions of a Starlette application, as browsers see them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import timedelta

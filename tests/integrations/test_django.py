@@ -1,7 +1,5 @@
 """The cache backend behind Django's own interface: cache calls, sessions and template fragments."""
 
-from __future__ import annotations
-
 import asyncio
 import http
 import math

@@ -1,7 +1,5 @@
 """Spans of the client's calls, as a program's own SDK gets them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 

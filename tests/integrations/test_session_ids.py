@@ -1,7 +1,5 @@
 """No error of a session's call has the session's id, with which the reader of a log could sign in."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 

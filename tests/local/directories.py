@@ -1,7 +1,5 @@
 """For tests of database directories: programs that use one, and the processes that serve it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

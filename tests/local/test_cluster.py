@@ -1,7 +1,5 @@
 """Plans of local clusters, and looking at a cluster from outside."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

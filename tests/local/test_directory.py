@@ -1,7 +1,5 @@
 """A directory is a database: its servers come and go with its users."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A directory's calls take the short ways: a Unix socket to the servers, and a function call from the store to PD."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

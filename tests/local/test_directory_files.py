@@ -1,7 +1,5 @@
 """Whatever happens to the files of a directory, a program works, or gets an error that names the cause."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The servers of a directory get new ports at every start, so one of them may get the former port of another."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """Programs of the last release and of today share a directory, whichever has started its servers. Older ones do not."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 

@@ -1,7 +1,5 @@
 """A directory opens and closes in whatever program, and wherever that runs."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import importlib.util

@@ -1,7 +1,5 @@
 """Servers as forks of one process: they start, end and are told of as executed ones are."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A database directory grows into a cluster of three, which survives the loss of the first node."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

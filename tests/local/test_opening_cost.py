@@ -1,7 +1,5 @@
 """What is loaded before a directory serves its first call. bench/calls/directory.py measures how long that takes."""
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

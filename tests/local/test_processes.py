@@ -1,7 +1,5 @@
 """Child processes, with toy programs: none survives, and a failure shows what it said last."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

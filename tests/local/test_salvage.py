@@ -1,7 +1,5 @@
 """Flips bytes in the real files of a database directory, and salvages it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A directory that only short programs use stays as small as its data, and keeps the history that is promised."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """flaredb server --processes: several stores under one process."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

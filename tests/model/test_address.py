@@ -1,7 +1,5 @@
 """host:port: what is read, what is refused and with what advice, and that brackets come back."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.address import Address

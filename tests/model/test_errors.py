@@ -1,7 +1,5 @@
 """Errors: each says what is wrong with names and numbers, what to do, and whether to try again."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

@@ -1,7 +1,5 @@
 """Keys: order, round trips, refusals, and the one notation for people."""
 
-from __future__ import annotations
-
 import ast
 import base64
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Layouts that cannot work are refused by names, numbers and bounds."""
 
-from __future__ import annotations
-
 import random
 import re
 

@@ -1,7 +1,5 @@
 """Keys and bounds as people see them."""
 
-from __future__ import annotations
-
 import random
 from datetime import UTC, datetime
 from uuid import UUID

@@ -1,7 +1,5 @@
 """Regions: which keys they hold, which ranges meet, which epochs are out of date."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

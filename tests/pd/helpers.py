@@ -1,7 +1,5 @@
 """A placement core on an engine in memory, driven by hand."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 from typing import Any

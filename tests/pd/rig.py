@@ -1,7 +1,5 @@
 """A view of a cluster, made by hand: for tests of filters, checkers, schedulers and the controller."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """When PD makes backups, in virtual time."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """From replicas to wanted replicas: the steps, and that a living quorum holds at each of them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

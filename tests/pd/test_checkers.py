@@ -1,7 +1,5 @@
 """What is wrong with a region, and what is done about it: tables of one region each."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Which stores may register, and what a store may change of itself (wire facts 4.2)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """One operator's life, judged by reports: sent, repeated, finished, given up, replaced, remembered."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.ids import PeerId, RegionId, StoreId

@@ -1,7 +1,5 @@
 """What one step of the placement core answers, what it writes first, and what it holds back."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import EngineFailed
 from flaredb.model.cluster import NodeState, SplitIds, StoreStats
 from flaredb.model.ids import PeerId, RegionId, StoreId

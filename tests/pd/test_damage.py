@@ -1,7 +1,5 @@
 """PD remembers damage, and lets one store at a time be replaced."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from bench.placement.fake_cluster import cluster_with

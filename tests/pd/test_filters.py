@@ -1,7 +1,5 @@
 """Why a store is not chosen: each reason by itself, and the first of several."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.cluster import StoreState

@@ -1,7 +1,5 @@
 """Safe points never go back, and barriers hold them back for as long as they said."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.cluster import StoreStats

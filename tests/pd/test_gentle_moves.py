@@ -1,7 +1,5 @@
 """Balance does not burden a store that catches up, and does not shuffle empty replicas."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """The history of traffic by keys and minutes."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

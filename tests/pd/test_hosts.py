@@ -1,7 +1,5 @@
 """Stores of one machine do not share a region."""
 
-from __future__ import annotations
-
 import pytest
 from bench.placement.fake_cluster import UNLIMITED, FakeCluster
 

@@ -1,7 +1,5 @@
 """No id is handed out twice."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

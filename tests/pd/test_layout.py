@@ -1,7 +1,5 @@
 """The initial layout tiles the key space and spreads replicas and first leaders evenly."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count
 

@@ -1,7 +1,5 @@
 """A machine is drained as a whole, and only if the others can take its replicas."""
 
-from __future__ import annotations
-
 import pytest
 from bench.placement.fake_cluster import MIB, UNLIMITED, FakeCluster
 

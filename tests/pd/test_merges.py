@@ -1,7 +1,5 @@
 """When PD merges a region into a neighbour, and how the operator goes on."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What PD decides does not depend on which member leads: on its configuration file, or on when it began."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_META
 from flaredb.model.cluster import StoreStats
 from flaredb.model.ids import StoreId

@@ -1,7 +1,5 @@
 """PD keeps the outcomes of orders and the history of operators, within bounds and across restarts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The region directory against a model that keeps a plain list and looks at every region each time."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

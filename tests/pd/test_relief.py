@@ -1,7 +1,5 @@
 """When PD splits or moves a region because its leader's store has no CPU time left, and when it merges again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """PD after a start: what it cannot know yet, and what it must not believe; above all when its disk is an old copy."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

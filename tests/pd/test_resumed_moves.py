@@ -1,7 +1,5 @@
 """A move goes on with the replica that it has added, whatever becomes of its operator."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

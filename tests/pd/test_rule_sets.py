@@ -1,7 +1,5 @@
 """Which version of a rule set replaces which."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

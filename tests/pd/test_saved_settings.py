@@ -1,7 +1,5 @@
 """Saved scheduling settings keep their meaning when defaults change."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.engine.memory import MemoryEngine

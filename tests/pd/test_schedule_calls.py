@@ -1,7 +1,5 @@
 """Calls about scheduling as the core answers them: settings, stores, orders by people, reasons."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

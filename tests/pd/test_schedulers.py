@@ -1,7 +1,5 @@
 """Balance: what is moved, what is left alone, and that moves come to an end."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.cluster import StoreState

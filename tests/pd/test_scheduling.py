@@ -1,7 +1,5 @@
 """A whole cluster that obeys PD: it fills up, drains, heals, splits and comes to rest; a quorum lives at every step."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

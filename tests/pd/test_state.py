@@ -1,7 +1,5 @@
 """What PD keeps on disk: whose directory it is, damage, and what a power cut leaves."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Stores are known by what is on their disk: addresses change, swap and pass on, disks are replaced and copied."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Timestamps only grow, over restarts, power cuts and clocks that jump, and their time passes like true time."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Replicas are spread over zones, and leaders go where leader-zones, weights and reject-leader say."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

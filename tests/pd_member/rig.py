@@ -1,7 +1,5 @@
 """PD members in one process: the real cores on engines in memory, joined by a network in a list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any

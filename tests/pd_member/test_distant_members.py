@@ -1,7 +1,5 @@
 """Timestamps of a PD whose members are far apart."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """PD's own leader follows the setting leader-zones."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Elections, failovers and what must hold over them."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Members join, are promoted, leave, and are preferred."""
 
-from __future__ import annotations
-
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.messages import AllocIds, PdBusy, PdError

@@ -1,7 +1,5 @@
 """PD at a new site, which may be a copy: it names only the servers that have reported to it there."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """PD made anew: from one directory of three, from a backup, from the cluster's id alone."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """What a member makes of its data directory."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

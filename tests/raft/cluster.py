@@ -4,8 +4,6 @@
 The group starts at a non-zero index, so a new member always begins with a snapshot. Ids are never used twice.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import sys

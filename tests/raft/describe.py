@@ -1,7 +1,5 @@
 """One stable line for every type of Raft, for golden files and for the messages of failed tests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A disk that forgets: what was written is readable at once, what was synced survives a crash, in the order written."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A store persists its Readys asynchronously. A test can do so at once: `ready()`,
 LightReady, `advance_apply`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """A few nodes in memory whose messages a test delivers, drops or inspects; everything persists at once."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

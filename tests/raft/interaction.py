@@ -5,8 +5,6 @@ A scenario file is a sequence of blocks: a command line, `----`, the expected ou
 After every command each node's invariants are checked, and that no two nodes applied different entries.
 """
 
-from __future__ import annotations
-
 import copy
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A Storage of Raft in memory."""
 
-from __future__ import annotations
-
 from flaredb.raft.errors import Compacted, StorageError, Unavailable
 from flaredb.raft.storage import RaftState, limit_size
 from flaredb.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata

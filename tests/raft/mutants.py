@@ -1,7 +1,5 @@
 """Rules of Raft taken out of the core one by one: a change of source text each, and the tests that fail with it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 PAPER = "tests/raft/test_paper.py::"

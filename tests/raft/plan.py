@@ -1,7 +1,5 @@
 """How nasty a run of the random cluster is: what may happen how often, and the settings of its nodes."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

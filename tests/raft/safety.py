@@ -4,8 +4,6 @@ An oracle that sees everything: it is told of every message that leaves, every w
 that is applied, every read that is answered, and looks at a node after each of its steps.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import deque
 from dataclasses import dataclass, field

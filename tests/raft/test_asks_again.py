@@ -1,7 +1,5 @@
 """A candidate that gets no answer asks again soon, not only after another election timeout."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import MessageType, StateRole

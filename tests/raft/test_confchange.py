@@ -1,7 +1,5 @@
 """From one configuration to the next, and changes as bytes."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

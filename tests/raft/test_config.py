@@ -1,7 +1,5 @@
 """Settings that contradict each other are refused, with the name of the setting."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import Config, ReadOnlyOption

@@ -1,7 +1,5 @@
 """One stable line for every type."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import (

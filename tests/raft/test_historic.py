@@ -1,7 +1,5 @@
 """Known bugs of Raft implementations, put back as inputs: each test is what went wrong in the field, and its guard."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Leases: a leader serves reads by lease only while no quorum may elect another (dissertation section 6.4.1)."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any

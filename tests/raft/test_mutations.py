@@ -1,7 +1,5 @@
 """The tests of the core are worth something: with any rule of Raft taken out, the named ones fail."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@ A leader tells its followers the commit index, by appends and heartbeats. When i
 each other which configuration is in force; otherwise a living majority may never elect anybody.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import ConfChangeSingle, ConfChangeType, ConfChangeV2, MessageType, StateRole

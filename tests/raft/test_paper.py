@@ -3,8 +3,6 @@
 Each test names the section and the rule. Where the paper's own words are a table (figures 2, 7, 8), the test is one.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A leader's view of a member, and the window of messages in flight."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import Progress, ProgressState

@@ -3,8 +3,6 @@
 The second one tries every subset of voters, and applies changes to a table of roles. It shares no idea with the core.
 """
 
-from __future__ import annotations
-
 import random
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """The log and its unstable tail."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import Compacted, ConfState, Entry, Snapshot, SnapshotMetadata

@@ -1,7 +1,5 @@
 """Hundreds of groups under chance: no property of Raft is ever broken, and all of them converge when faults end."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

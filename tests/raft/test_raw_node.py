@@ -1,7 +1,5 @@
 """RawNode: Readys, persistence in order, what may leave before a sync, errors, restart."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The shortcuts for steady groups do what the general way does, with the Raft options of stores (twins.py)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

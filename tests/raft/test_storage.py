@@ -1,7 +1,5 @@
 """MemStorage: the contract of Storage, and the errors the core handles."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft import Compacted, ConfState, HardState, Snapshot, SnapshotMetadata, Unavailable

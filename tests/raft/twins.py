@@ -3,8 +3,6 @@
 Both get the same inputs. They must stay equal in every field, and send the same messages.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import Counter
 from dataclasses import replace
@@ -320,5 +318,5 @@ def with_bug(function, right, wrong):
     """The function with one piece of its source replaced."""
     source, made = dedent(inspect.getsource(function)), {}
     assert source.count(right) == 1, f"{function.__name__} has changed"
-    exec(f"from __future__ import annotations\n{source.replace(right, wrong)}", function.__globals__, made)
+    exec(source.replace(right, wrong), function.__globals__, made)
     return made[function.__name__]

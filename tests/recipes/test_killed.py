@@ -1,7 +1,5 @@
 """Recipes keep their promises while stores are killed: real processes, threads as clients."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Background tasks: what fails is told, and what must go on begins anew."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

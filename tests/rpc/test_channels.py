@@ -1,7 +1,5 @@
 """Connections as servers and name services see them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

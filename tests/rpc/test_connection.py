@@ -1,7 +1,5 @@
 """The client's side of HTTP/2, with frames that the servers at hand do not send."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
 

@@ -1,7 +1,5 @@
 """The transport against servers that are not ours: grpcio's (as TiKV has it), etcd's (as PD has it), and nginx."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What every scenario uses: a promise, and the proof that its guard is what keeps it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any

@@ -1,7 +1,5 @@
 """A proxy between a client and a store that can lose what the store says."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The sixteen are all there, each is proved by removing its guard, and docs/internals/faults.md says where."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

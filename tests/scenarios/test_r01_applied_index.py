@@ -4,8 +4,6 @@ Another committer made everything durable that was written so far, between the i
 The replica took the entry for applied and never got its data.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import Any
 from unittest.mock import patch

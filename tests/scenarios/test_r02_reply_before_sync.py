@@ -2,8 +2,6 @@
 leader counted on, what a client was told, or a vote.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.ids import StoreId

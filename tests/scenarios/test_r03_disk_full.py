@@ -5,8 +5,6 @@ Two guards, either of which is enough: whoever syncs hands the error up, and the
 failed once fails for good, so nothing can be answered behind a failure that somebody missed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

@@ -2,8 +2,6 @@
 tikv 9208).
 """
 
-from __future__ import annotations
-
 from flaredb.model.commands import Get
 from flaredb.model.errors import RegionError
 from flaredb.model.orders import TransferLeader

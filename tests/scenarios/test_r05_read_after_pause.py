@@ -2,8 +2,6 @@
 to the first try (etcd 20418), and a read that had begun after the write was confirmed by it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from contextlib import AbstractContextManager

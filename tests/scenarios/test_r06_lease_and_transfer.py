@@ -3,8 +3,6 @@ spite of what members promised, so no lease of that leadership proves anything a
 given up.
 """
 
-from __future__ import annotations
-
 from flaredb.raft import Message, MessageType
 from tests.raft import test_historic
 from tests.raft.group import Group, persist

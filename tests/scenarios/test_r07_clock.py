@@ -2,8 +2,6 @@
 does not notice how long it stood still, clocks of different speed, or one that goes back.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from itertools import permutations
 from typing import Any

@@ -2,8 +2,6 @@
 openraft 1796): two members that each refuse, or do not hear, what the other asks.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 from collections.abc import Iterator

@@ -3,8 +3,6 @@ voted, forgot its vote in a crash and voted again: two leaders in one term (tikv
 9579).
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import AbstractContextManager
 from typing import Any

@@ -2,8 +2,6 @@
 later, empty replica had taken the place of its own; tikv 1262).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from contextlib import AbstractContextManager

@@ -2,8 +2,6 @@
 the other's rows (tikv 6366), or a replica that was replaced went on running (tikv 17535).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

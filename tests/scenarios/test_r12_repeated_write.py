@@ -2,8 +2,6 @@
 wrote, and the repetition took that write back.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ Here one process is PD, and whoever takes its place starts from its disk: what w
 disk says, before anybody has it.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ A region that is written to all the time moves through four stores, until each h
 of every move one store crashes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from typing import Any

@@ -3,8 +3,6 @@ acknowledged inserts were lost (YugabyteDB 1.1.9). A quorum is one of voters, an
 each.
 """
 
-from __future__ import annotations
-
 import random
 from contextlib import AbstractContextManager
 from typing import Any

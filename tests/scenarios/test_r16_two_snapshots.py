@@ -2,8 +2,6 @@
 each over a clean range, and one that is older than what is here by its index is dropped.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from typing import Any
 from unittest.mock import patch

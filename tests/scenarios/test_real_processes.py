@@ -1,7 +1,5 @@
 """R5, R7 and R12 on real processes. R2 and R3 are in tests/chaos: power cuts, full disks, syncs that fail or lie."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Sequence

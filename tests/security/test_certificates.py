@@ -1,7 +1,5 @@
 """Certificates that ``flaredb cert`` makes, judged by OpenSSL with the strict rules of Python 3.13."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

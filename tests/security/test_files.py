@@ -1,7 +1,5 @@
 """A file that replaces another is open to no more users, also while it is written."""
 
-from __future__ import annotations
-
 import os
 import struct
 from pathlib import Path

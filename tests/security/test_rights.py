@@ -1,7 +1,5 @@
 """What the owner of a certificate may do, with and without lists of names."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.security.rights import AllowLists, Owner, Right

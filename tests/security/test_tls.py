@@ -1,7 +1,5 @@
 """The certificates of a process: read again when they change, and refused with a reason."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A PD of a few lines over real gRPC, whose answers and failures a test decides."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable

@@ -1,7 +1,5 @@
 """A KV service on a free port in front of a toy store: a dict, or results that a test decides."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A store's loop between fakes, with clocks of its own."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A real PD over HTTP, whose scheduling is a fake."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A real PD on a free port, and a channel to it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

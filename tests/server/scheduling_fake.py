@@ -3,8 +3,6 @@
 Store states move as orders say, so that a drain can be watched; everything else is canned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Two stores on loopback that exchange snapshots, and everything that either core was told."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Connections are refused where they would take what the process needs itself, and the others go on."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

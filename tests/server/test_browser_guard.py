@@ -1,7 +1,5 @@
 """What web pages may ask of PD and the stores by way of a browser, and that tools are let alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Data directories say which version used them, and a newer version's is refused with the reason."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

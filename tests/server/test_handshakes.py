@@ -1,7 +1,5 @@
 """Floods of handshakes are held to their share, and nobody else waits long."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

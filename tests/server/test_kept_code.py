@@ -1,7 +1,5 @@
 """Servers go on working when the FlareDB that they run is replaced or removed on disk."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A port with TLS: who gets in, with which rights, and what the log says of the others."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -1,7 +1,5 @@
 """Binding ports: every kind of host, and what is said of those that cannot be bound."""
 
-from __future__ import annotations
-
 import socket
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The Unix socket of a directory's port admits exactly the client that TLS would admit with the same key."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

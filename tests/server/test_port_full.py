@@ -1,7 +1,5 @@
 """A port that has all its connections tells further clients the limit."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

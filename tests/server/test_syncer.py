@@ -1,7 +1,5 @@
 """One sync at a time, in line or in a thread; who asks meanwhile is served by the next; a failure is final."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Certificates of every kind with which somebody may knock, made once for a test run."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import tempfile

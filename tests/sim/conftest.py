@@ -1,7 +1,5 @@
 """Closes the worlds that a test has made."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.sim.world import World

@@ -1,7 +1,5 @@
 """Known bugs of values that expire, inserted as mutant.py does it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.commands import DROP_EXPIRED

@@ -1,7 +1,5 @@
 """Known bugs that strike within seconds, so that CI can search for all of them in a few minutes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.sim.options import SimOptions

@@ -1,7 +1,5 @@
 """Random histories of one key: answers of a correct register, some of them falsified. And a checker by brute force."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

@@ -4,8 +4,6 @@ The code, and the options that a seed draws, have changed since, so the seeds ru
 The test that is named with a seed reproduces its bug without the simulator.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Known bugs of a store's link to PD, inserted as mutant.py does it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.store.pd_link import link, registration

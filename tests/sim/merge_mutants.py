@@ -1,7 +1,5 @@
 """Known bugs of merges, inserted as mutant.py does it. The first one was found by the simulator."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

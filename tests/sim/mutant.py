@@ -4,8 +4,6 @@ A mutant replaces functions while it is installed. ``shape`` changes the options
 that reveals the bug, so that it is found soon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

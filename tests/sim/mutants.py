@@ -1,7 +1,5 @@
 """Known bugs of Raft, regions and PD, inserted as mutant.py does it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

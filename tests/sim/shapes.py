@@ -1,7 +1,5 @@
 """Options for seeds that look for a known bug (mutants.py): more of the faults that reveal it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Clock rates that differ too much for leases are noticed soon; stores with an engine backlog refuse writes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The checker of values that expire accepts what a correct store can answer, and nothing else."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf
 from random import Random

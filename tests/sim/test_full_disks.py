@@ -1,7 +1,5 @@
 """Service goes on when disks fill, and the check finds the bugs by which it would not."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.sim.scenarios.full_disks import FullRun

@@ -1,7 +1,5 @@
 """A move under writes ends with its first replica and its first snapshot, whatever interrupts it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

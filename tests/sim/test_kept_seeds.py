@@ -1,7 +1,5 @@
 """Each bug that a seed once found has a test of its own."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """All checkers agree with one that tries every order, and are fast enough for long histories."""
 
-from __future__ import annotations
-
 import time
 from random import Random
 

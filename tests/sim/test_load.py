@@ -1,7 +1,5 @@
 """Splits by load, moves and merges with the real cores of stores and PD. Only the CPU times are a model."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from random import Random

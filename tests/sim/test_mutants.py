@@ -1,7 +1,5 @@
 """The simulator finds known bugs within a few seeds when they are inserted again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

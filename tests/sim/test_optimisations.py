@@ -1,7 +1,5 @@
 """Seeds switch each optimisation on and off, and the cores really follow."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

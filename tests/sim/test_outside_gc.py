@@ -1,7 +1,5 @@
 """A committed range delete stays whole, whatever an outside collector misses while regions change under it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """What the simulator takes for PD's state while leaders change."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The simulator interrupts transfers of snapshots, and notices if they are resumed wrongly."""
 
-from __future__ import annotations
-
 from io import StringIO
 
 import pytest

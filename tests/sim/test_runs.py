@@ -1,7 +1,5 @@
 """Seeds run without a violation, and a seed always gives the same trace."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

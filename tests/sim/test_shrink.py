@@ -1,7 +1,5 @@
 """A failing run is reduced to a smaller one that fails in the same way, with a command line that repeats it."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

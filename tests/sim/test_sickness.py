@@ -1,7 +1,5 @@
 """Service goes on during each sickness, and the check finds the bugs by which it would not."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.raft.raft_log import RaftLog

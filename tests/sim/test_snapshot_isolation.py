@@ -1,7 +1,5 @@
 """The check for snapshot isolation accepts right histories and names each kind of violation."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.sim.checks.history import Outcome

@@ -1,7 +1,5 @@
 """Transactions keep snapshot isolation under faults, and enough of them commit for that to mean something."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

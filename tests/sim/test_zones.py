@@ -1,7 +1,5 @@
 """A simulated cluster survives the loss of a zone, and the checks find the bugs by which it would not."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.pd.schedule import filters

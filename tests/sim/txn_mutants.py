@@ -1,7 +1,5 @@
 """Known bugs of transactions, inserted as mutant.py does it. The names are those of the promise that they break."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Clusters to judge: five lines make one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

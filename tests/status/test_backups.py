@@ -1,7 +1,5 @@
 """What is said about backups."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.status.facts import BackupFacts

@@ -1,7 +1,5 @@
 """From PD's record to a verdict; and the command against a PD in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

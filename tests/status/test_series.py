@@ -1,7 +1,5 @@
 """From a store's metrics to rates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The verdict: facts in, sentences out."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.releases import UPGRADE_ADVICE

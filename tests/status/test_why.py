@@ -1,7 +1,5 @@
 """What is added to PD's explanation."""
 
-from __future__ import annotations
-
 from flaredb.status.why import lost_majority
 from tests.status.cluster_facts import region
 

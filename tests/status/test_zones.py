@@ -1,7 +1,5 @@
 """What status says about hosts and zones, and what it warns of before a removal."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

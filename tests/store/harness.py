@@ -1,7 +1,5 @@
 """Three stores in one process and one thread: the real cores on in-memory engines, joined by a network in a list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any

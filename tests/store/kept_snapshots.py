@@ -1,7 +1,5 @@
 """Received snapshots in memory, for tests of the store's core."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 

@@ -1,7 +1,5 @@
 """One region that moves: what the tests of moves share."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.ids import PeerId, RegionId, StoreId

@@ -1,7 +1,5 @@
 """An engine that remembers what each of its batches held."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

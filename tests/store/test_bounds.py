@@ -1,7 +1,5 @@
 """What reads may cost a store: memory for answers, time of a step, deleted rows in the way."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path

@@ -6,8 +6,6 @@ faults every region has one leader, its members hold the same rows, nobody else 
 regions tile the key space, and every acknowledged write is there.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from typing import Any

@@ -9,8 +9,6 @@ numbers, so linearizability is easy to see:
 Now and then nobody asks for anything for a while, and regions fall asleep.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import time

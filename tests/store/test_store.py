@@ -1,7 +1,5 @@
 """Several regions on three stores: election, writes, reads, restart, and the exact effects of a step."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

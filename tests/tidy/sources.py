@@ -1,7 +1,5 @@
 """The project's own files, as the tidy tests read them."""
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path

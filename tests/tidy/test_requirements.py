@@ -1,7 +1,5 @@
 """requirements/ fits pyproject.toml: after a change of dependencies, `make lock` writes it anew."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

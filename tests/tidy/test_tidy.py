@@ -1,7 +1,5 @@
 """House rules that no linter knows. A failure lists every place, so that one run is enough to mend them all."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

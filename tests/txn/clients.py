@@ -4,8 +4,6 @@ The clients know the protocol and nothing of the rows. The check at the end is a
 replayed in the order of their commit timestamps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Timestamps in cases are small numbers, so every lock expires at ``LATER`` and none does before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A value that expires is there for timestamps before its time, and for no later one."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.txn.answers import AlreadyExist, AssertionFailed, GetAnswer, PrewriteAnswer

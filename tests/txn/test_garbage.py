@@ -1,7 +1,5 @@
 """Garbage collection removes what nobody can read any more, and nothing else."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import partial
 from random import Random

@@ -1,7 +1,5 @@
 """Random histories of clients that crash and repeat messages, compared with a naive model."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Commands that are decided key by key do the same as if they were decided at once."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

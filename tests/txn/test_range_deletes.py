@@ -3,8 +3,6 @@
 See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 

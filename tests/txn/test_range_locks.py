@@ -1,7 +1,5 @@
 """Locks that protect a range, on the rows of one region (docs/design/txn.md#ranges)."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.txn.answers import Action

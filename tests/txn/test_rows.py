@@ -1,7 +1,5 @@
 """Formats of transactional rows: round trips, and the order that scans rely on."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """Histories in which implementations of this protocol have lost data, or blocked clients for ever."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.txn.answers import (

@@ -1,7 +1,5 @@
 """The rules of CheckTxnStatus and CheckSecondaryLocks, one case for each row of their tables."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Regions, peers and stores are unchanged after encoding and decoding."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

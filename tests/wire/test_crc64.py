@@ -1,7 +1,5 @@
 """The checksum of RawChecksum, compared with values from a bit-by-bit calculation."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.wire.crc64 import crc64_xz

@@ -1,7 +1,5 @@
 """Any damage to a record on disk raises StateCorrupted."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

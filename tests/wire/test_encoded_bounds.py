@@ -1,7 +1,5 @@
 """Clients that encode their keys get region bounds that they can decode, wherever the regions were split."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

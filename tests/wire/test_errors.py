@@ -1,7 +1,5 @@
 """Every region error is encoded with its member and a message."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model import errors

@@ -1,7 +1,5 @@
 """No format on disk or between stores changes without a new version number (formats.py)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

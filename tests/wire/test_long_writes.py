@@ -1,7 +1,5 @@
 """Reading long writes in parts gives the same operations as decoding them whole."""
 
-from __future__ import annotations
-
 from random import Random
 
 import msgspec

@@ -1,7 +1,5 @@
 """The plugin ``flaredb.modify``: what clients send is what the store reads, and back."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

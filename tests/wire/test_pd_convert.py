@@ -1,7 +1,5 @@
 """Heartbeats and routes are unchanged after encoding and decoding."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

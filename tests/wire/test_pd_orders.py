@@ -1,7 +1,5 @@
 """PD's orders are unchanged after encoding and decoding, and those of TiKV's PD are understood."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.ids import PeerId, RegionId, StoreId

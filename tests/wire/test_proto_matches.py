@@ -4,8 +4,6 @@ testdata/ has the protocol as plain tables that were not made from proto/. So a 
 type, a oneof) fails here, instead of making clients read garbage.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 from itertools import chain

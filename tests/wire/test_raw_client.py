@@ -1,7 +1,5 @@
 """The client's encoding of raw calls matches the server's: commands and results are unchanged after both."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

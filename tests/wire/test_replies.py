@@ -1,7 +1,5 @@
 """Results are encoded as responses; those encoded by hand must equal protobuf's own encoding."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

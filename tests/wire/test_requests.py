@@ -1,7 +1,5 @@
 """Requests are decoded to commands, and invalid ones are refused with a text that says what to change."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

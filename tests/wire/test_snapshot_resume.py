@@ -1,7 +1,5 @@
 """Packed chunks, and where a transfer continues after any cut or damage of its partial file."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from random import Random
 

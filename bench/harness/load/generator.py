@@ -3,8 +3,6 @@
 A generator in Python would take more of a small machine's cores than the servers that it measures.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

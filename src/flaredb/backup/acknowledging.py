@@ -3,8 +3,6 @@
 PD runs this in a process of its own, like trial.py.
 """
 
-from __future__ import annotations
-
 import sys
 
 from flaredb.backup.histories import History

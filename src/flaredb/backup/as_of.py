@@ -8,8 +8,6 @@ Locks of transactions that had begun are kept; a restore replaces them by their 
 See docs/design/mvcc.md#gc.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from heapq import merge

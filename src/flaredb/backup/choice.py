@@ -1,7 +1,5 @@
 """Chooses the backup, and the part of a log, from which a moment is restored."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Makes room for a restore: checks that a range is empty for readers and takes data, and deletes what it holds."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

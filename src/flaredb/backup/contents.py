@@ -1,7 +1,5 @@
 """What the rows of a backup mean to users."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.commands import EXPIRY, TXN_CFS, TXN_LATEST

@@ -6,8 +6,6 @@ early, or a region had no leader, the backup tries all of this again. Then it re
 without hurry. If a store loses its view meanwhile, the backup takes a new moment and keeps the chunks that still fit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """How version gaps pass from a restore to later backups, and from a backup to the cluster that it is restored into."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from flaredb.backup.as_of import shown_time

@@ -4,8 +4,6 @@ PD notes every backup and segment before it is written. So a cluster that finds 
 know has gone back in time, or has a twin. It leaves that branch as it is, and begins another: the history has forked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NamedTuple

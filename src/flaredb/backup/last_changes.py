@@ -1,7 +1,5 @@
 """The last changes and range deletes in a part of a log, in key order: a merge sort in temporary files."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator

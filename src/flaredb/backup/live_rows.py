@@ -1,7 +1,5 @@
 """Finds out whether a restore would bring back any row that a reader sees, and which backup would."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

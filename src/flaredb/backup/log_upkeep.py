@@ -1,7 +1,5 @@
 """Keeps the files of logs few: joins small segments, and deletes those that the window does not need."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import groupby
 

@@ -8,8 +8,6 @@ acknowledged/...        forks that an operator has acknowledged (succession.py)
 log/...                 continuous backups (segments.py)
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

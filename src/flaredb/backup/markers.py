@@ -7,8 +7,6 @@ Pruning deletes a marker whose name is RUNNING_S_MAX old. So that of a backup or
 and is written anew while its process lives: it outlasts that by LEASE_S at most.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import threading

@@ -1,7 +1,5 @@
 """Gives the rows of a restore another prefix. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds what had become of the transactions whose locks a backup holds, by txn/status_rule.py. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 

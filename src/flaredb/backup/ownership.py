@@ -6,8 +6,6 @@ Only backups look at this file, so a restore needs none. It is kept younger than
 rule that deletes or archives files by their age takes it last.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What a location offers, and which backups each offer needs. ``list``, ``verify`` and ``restore`` all go by it."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.backup.histories import History, histories_of

@@ -5,8 +5,6 @@ The log is read and sorted before anything is written. So damage is found first,
 key is written once, however often it has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from heapq import merge

@@ -1,7 +1,5 @@
 """Finds what a new backup can use of earlier ones, and checks it: no damage passes from one backup to the next."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 

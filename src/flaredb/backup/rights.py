@@ -3,8 +3,6 @@
 See docs/design/backups.md#restores.
 """
 
-from __future__ import annotations
-
 from flaredb.backup.manifest import Manifest
 from flaredb.backup.plan import read_plan
 from flaredb.backup.restore import CannotRestore

@@ -4,8 +4,6 @@ Region, credentials and, for other servers than Amazon's, AWS_ENDPOINT_URL come 
 environment, ~/.aws, or the machine's role.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

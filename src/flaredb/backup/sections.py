@@ -1,7 +1,5 @@
 """Regions of a backup as sections (outcomes.py), whose rows are read when they are asked for."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -7,8 +7,6 @@ log/rights/CLUSTER-BRANCH-TS    the rights of that history, as they were found a
 A segment states a fact about the cluster. So segments may overlap, and it does not matter who wrote them.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

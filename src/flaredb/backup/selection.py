@@ -4,8 +4,6 @@ No lock is written: the cluster may no longer know its outcome. The rows of a ke
 readers nor garbage collection meet a value without its expiry time, or a version without its value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from heapq import merge

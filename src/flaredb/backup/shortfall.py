@@ -1,7 +1,5 @@
 """Refuses a restore that would bring back less than was asked for: a part of the keys or rows, or an older state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.backup.choice import Choice, exact_time, period_of

@@ -1,7 +1,5 @@
 """Where backups are kept: a directory, or an S3 bucket (s3_storage.py)."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

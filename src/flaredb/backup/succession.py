@@ -3,8 +3,6 @@
 acknowledged/CLUSTER-BRANCH-TIMESTAMP     an empty file: at that time an operator has given up the earlier branches
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

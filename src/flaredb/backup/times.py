@@ -1,7 +1,5 @@
 """Reads times as people and logs write them, and refuses those that could mean two moments."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta

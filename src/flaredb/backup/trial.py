@@ -3,8 +3,6 @@
 PD runs this before it takes over a new place, in a process of its own, because a place may not answer for long.
 """
 
-from __future__ import annotations
-
 import sys
 
 from flaredb.backup.manifest import backup_ids, new_id

@@ -1,7 +1,5 @@
 """Verifies backups, and deletes old ones."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,6 @@
 See docs/design/backups.md#continuous.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby

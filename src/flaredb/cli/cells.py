@@ -1,7 +1,5 @@
 """Keeps users' text from acting as a formula in a spreadsheet, or as a command to a terminal."""
 
-from __future__ import annotations
-
 import re
 
 from flaredb.model.keys import format_key

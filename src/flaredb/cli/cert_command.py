@@ -1,7 +1,5 @@
 """``flaredb cert``: makes and lists certificates for TLS."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """Shell completion of arguments: file names, and ids that PD knows. If PD does not answer soon, nothing is offered."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """``flaredb completion``: prints the script that makes a shell complete commands and options."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.terminal import echo

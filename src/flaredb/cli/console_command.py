@@ -1,7 +1,5 @@
 """``flaredb console``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

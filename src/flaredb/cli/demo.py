@@ -1,7 +1,5 @@
 """The demo: runs a whole cluster as processes on this machine until Ctrl-C, or runs the tour on such a cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import fcntl

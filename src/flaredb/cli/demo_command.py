@@ -1,7 +1,5 @@
 """``flaredb demo``: the command's options; the work is in cli/demo.py and cli/tour/."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

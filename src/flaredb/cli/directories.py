@@ -1,7 +1,5 @@
 """The database directories that a command has opened. They stay open until it ends."""
 
-from __future__ import annotations
-
 from flaredb.client.directory.use import Directory, wait
 
 _opened: dict[str, Directory] = {}

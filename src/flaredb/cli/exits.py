@@ -1,7 +1,5 @@
 """Exit statuses of every command (contract: contracts/cli.md). Servers have a few more: cli/serving.py."""
 
-from __future__ import annotations
-
 EXIT_DONE = 0
 """What was asked for was done."""
 

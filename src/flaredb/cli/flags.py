@@ -1,7 +1,5 @@
 """Option types shared by several commands, and conversion of options to configuration tables."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``flaredb grow`` and ``flaredb node``: from a database directory to a cluster."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path

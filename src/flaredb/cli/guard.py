@@ -1,7 +1,5 @@
 """Turns errors into one line on standard error and an exit status, for single commands and for those of the shell."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Groups that import a command only when it is called, so that small commands start fast."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import re

@@ -5,8 +5,6 @@ invariant is broken, 74 the storage engine failed, 128 + n ended by signal n. Er
 what is wrong and what to change.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -5,8 +5,6 @@ Input may be ``b'a\\x00'``, ``b'a/'+('tuple', 1)``, ``hex:6100`` or ``b64:YQA=``
 ``key`` in this notation, without tuples, and ``key_hex`` for programs.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@
 instead, and main.py writes them to standard error.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field

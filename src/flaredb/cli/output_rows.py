@@ -1,7 +1,5 @@
 """Prints rows as they arrive, so that a scan of any length needs memory for its first rows only."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """``flaredb pd``: one placement driver, with the flags that users of pd-server know."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``flaredb pd recover``: makes PD anew when a majority of its members, or all, are lost."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``flaredb server``: one store, with the flags that users of tikv-server know."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs a server and reports a broken data directory in one line instead of a traceback."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path

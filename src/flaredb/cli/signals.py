@@ -3,8 +3,6 @@
 The first signal begins an orderly stop, the second one stops at once.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from types import FrameType, TracebackType

@@ -1,7 +1,5 @@
 """``flaredb sim``: simulates whole clusters with faults in virtual time, one per seed, and checks every answer."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

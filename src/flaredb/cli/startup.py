@@ -4,8 +4,6 @@ A short command imports much, works for a moment and ends. Garbage collection du
 take a fifth of its time, so it is switched off there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -1,7 +1,5 @@
 """Tables for people: regions, their leaders and replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

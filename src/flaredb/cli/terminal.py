@@ -4,8 +4,6 @@ Addresses, labels, keys and error messages come from other processes. An escape 
 lines, change the terminal's title or write to the clipboard.
 """
 
-from __future__ import annotations
-
 import functools
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Combines a client's arguments, its URL and the environment into ClientOptions."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import fields, replace

@@ -7,8 +7,6 @@ File systems differ. XFS creates no file unless some hundred KiB are free. Btrfs
 shows freed space only after its next commit.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from contextlib import suppress

@@ -17,8 +17,6 @@ Contract, held by every implementation and checked by `tests/engine/contract.py`
    the process must stop and never retry (a retried fsync can report success for data that the kernel has dropped).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf
 from types import TracebackType

@@ -4,8 +4,6 @@ Every write leaves an undo record until a sync covers it. A crash undoes unsynce
 survives is always a prefix of the written batches, each whole and over all column families.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence

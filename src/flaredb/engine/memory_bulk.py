@@ -1,7 +1,5 @@
 """Bulk loads and range readers of the engine in memory, made of batches and scans."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from itertools import islice

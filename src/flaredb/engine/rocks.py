@@ -23,8 +23,6 @@ What the library does that this file works around (rocksdict 0.3.29):
 - A `get` of one key holds that lock while it waits for the disk; one of a list releases it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import threading

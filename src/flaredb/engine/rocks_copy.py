@@ -4,8 +4,6 @@ It has symbolic links to the table files, which RocksDB never changes, and the s
 writes to the original, which may be read-only.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import re

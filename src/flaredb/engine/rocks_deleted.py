@@ -3,8 +3,6 @@
 RocksDB cuts n overlapping ones into n * n / 2 pieces. It flushes a memtable that has many, but only between batches.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 
 

@@ -1,7 +1,5 @@
 """Turns errors of the library into the engine's own, by their text: the library raises only plain `Exception`s."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

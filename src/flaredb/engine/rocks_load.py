@@ -3,8 +3,6 @@
 They have a directory of their own inside the database's. Files that a crash leaves there are deleted at the next start.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import deque

@@ -4,8 +4,6 @@ A log consists of blocks, and a record has one fragment in each block that it to
 records too, but it drops the rest of their block, and does not say that it has skipped anything.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import struct

@@ -1,7 +1,5 @@
 """Reads and makes records of RocksDB's MANIFEST (db/version_edit.cc), for what the library has no call."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple

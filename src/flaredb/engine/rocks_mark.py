@@ -6,8 +6,6 @@ without the rest, synced or not. So a mark file holds the number of the last syn
 MANIFEST, and opening compares them with what is there.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import time

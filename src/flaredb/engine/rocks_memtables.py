@@ -5,8 +5,6 @@ often a row is written again. But large memtables take memory, and time after a 
 little data. So they are flushed when they are as large as the table files, within the limits of the options.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

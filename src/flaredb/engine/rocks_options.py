@@ -1,7 +1,5 @@
 """Options of the RocksDB engine, with units in their names. They do not import the library."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.support.lazy_dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Range readers of the RocksDB engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import islice
 from typing import Any

@@ -4,8 +4,6 @@ An iterator fails at a bad block of any file. The keys of that block are then re
 so rows in a gap may be missing, outdated, or deleted ones. All other rows are exact.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Scans on RocksDB's raw iterators. rocks.py creates these, and lists the library's problems that are avoided here."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from typing import Any, ClassVar, NoReturn

@@ -1,7 +1,5 @@
 """Turns the engine's options into those of RocksDB. Those without a setter in rocksdict go through an options file."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from typing import Any

@@ -6,8 +6,6 @@ count by the share of their keys in the range, where keys are read as numbers. T
 distributed keys; callers that need the exact size count the rows of a snapshot.
 """
 
-from __future__ import annotations
-
 import re
 
 from flaredb.support.lazy_dataclasses import dataclass

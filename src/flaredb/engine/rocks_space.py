@@ -5,8 +5,6 @@ ballast has a further part to work with: it is given up piece by piece, right be
 that goes on filling the disk gets little of it. Use all of this on the engine's own thread.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ are. So files are examined from outside, by reads. That needs no record of delet
 also after a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from itertools import accumulate, pairwise
 from typing import Any

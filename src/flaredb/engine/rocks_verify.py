@@ -1,7 +1,5 @@
 """Verifies the files of a running engine. It opens them anew, because the engine's caches hide damage on disk."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import suppress

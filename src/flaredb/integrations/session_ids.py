@@ -1,7 +1,5 @@
 """Keeps the ids of sessions out of errors. They are parts of keys, and whoever reads one in a log can sign in."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ A shape is null for what JSON keeps, otherwise [class, shapes of the items, shap
 and calls no constructor of an application's class.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import zlib

@@ -1,7 +1,5 @@
 """Certificates of a cluster on this machine: one for its processes, one for its clients."""
 
-from __future__ import annotations
-
 import shlex
 import ssl
 from pathlib import Path

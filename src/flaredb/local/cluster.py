@@ -1,7 +1,5 @@
 """PD's members and several stores as processes on this machine."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

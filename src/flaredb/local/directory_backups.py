@@ -3,8 +3,6 @@
 See docs/design/backups.md#branches.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -9,8 +9,6 @@
 | any of these before they serve                        | at once                                   |
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import math

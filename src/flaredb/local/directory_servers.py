@@ -4,8 +4,6 @@ client/directory/launch.py starts it. All its paths are relative to the director
 another one that takes the name. See docs/design/deploy.md#directories.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -4,8 +4,6 @@ It runs soon after the start, because the servers may be killed, and again befor
 See docs/design/deploy.md#directories.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

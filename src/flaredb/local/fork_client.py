@@ -1,7 +1,5 @@
 """Client of the fork server (fork_server.py): asks for servers, and hears how they end."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

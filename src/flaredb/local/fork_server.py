@@ -12,8 +12,6 @@ Forking is safe only while the process has a single thread, so nothing here may 
 its client does, and so do the servers (:mod:`flaredb.support.parent`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import json

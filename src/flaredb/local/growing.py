@@ -5,8 +5,6 @@ every region to them. A node is a directory with the ordinary configuration file
 is added later needs no member.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Keeps the addresses of PD in the directory of a grown cluster up to date, while its members are replaced."""
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ports of a cluster on this machine, saved in its data directory for the next start."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from dataclasses import dataclass

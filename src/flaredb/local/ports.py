@@ -1,7 +1,5 @@
 """Free ports for processes that must know each other's addresses before they start."""
 
-from __future__ import annotations
-
 import os
 import random
 import socket

@@ -3,8 +3,6 @@
 Local clusters use them to find out when they serve; the tour uses them to check the client's results.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import time

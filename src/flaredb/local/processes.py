@@ -5,8 +5,6 @@ process groups of their own, so that Ctrl-C reaches this process only, which the
 the end of this process (support/parent.py).
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

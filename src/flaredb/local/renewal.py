@@ -4,8 +4,6 @@ With the same certificates, a client could take a copy of its database that has 
 See docs/design/deploy.md#directories.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

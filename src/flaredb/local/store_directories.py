@@ -1,7 +1,5 @@
 """The data directory of several stores, with store-1, store-2 and so on. No start overlooks a store's data."""
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import os

@@ -1,7 +1,5 @@
 """Runs several servers, each as a process that is started again when it ends, unless it was removed."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

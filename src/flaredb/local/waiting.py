@@ -1,7 +1,5 @@
 """Waiting for a condition with a deadline, in the main thread of a command."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

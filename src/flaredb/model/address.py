@@ -1,7 +1,5 @@
 """Addresses: parsing and formatting "host:port", with brackets around IPv6 hosts."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A remedy ends with a command that can be pasted. It sets ``backup-place`` to its present value, ``scheduled``.
 """
 
-from __future__ import annotations
-
 from shlex import quote
 
 

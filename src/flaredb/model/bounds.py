@@ -1,7 +1,5 @@
 """How stores and PD name a bound between two regions without its key, which may be long and is users' data."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 

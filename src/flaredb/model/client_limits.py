@@ -1,7 +1,5 @@
 """The rates to which an operator has limited clients (docs/design/load.md#fair-queue)."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 CLIENT_LIMITS = "client-limits"

@@ -22,8 +22,6 @@ A store takes the result of PD's leader instead of voting, since that process he
 All offsets here are a Unix time minus this process's monotonic time, in milliseconds. See docs/design/pd.md#clocks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Annotated, Literal

@@ -1,7 +1,5 @@
 """Conflicts and lock waits by key, in bounded memory."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Annotated

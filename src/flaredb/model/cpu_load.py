@@ -3,8 +3,6 @@
 See docs/design/regions.md#load.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from flaredb.model.ids import RegionId

@@ -1,7 +1,5 @@
 """What a damaged store tells PD, and what PD keeps of it (docs/design/disks.md#damage)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 REPORT_DAMAGE = "/flaredb.PdDamage/Report"

@@ -1,7 +1,5 @@
 """Exit statuses of server processes that end by themselves (docs/reference/errors.md says what to do about each)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 EXIT_STATE_CORRUPT: Final = 65

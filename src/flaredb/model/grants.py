@@ -1,7 +1,5 @@
 """Rights by prefix: what operators have granted, and what that lets one client do (docs/design/deploy.md#rights)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """A hold: something that keeps garbage collection, the continuous backup or other transactions behind."""
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The labels that say where a store or a member of PD runs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

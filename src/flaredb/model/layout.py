@@ -1,7 +1,5 @@
 """Rules that every set of regions must obey: the ranges tile the key space and every replica is on a known store."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Iterable, Sequence
 

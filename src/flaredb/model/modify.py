@@ -7,8 +7,6 @@ A ttl applies to a value that is new: the key had none, or the action is REPLACE
 expires when it would have anyway.
 """
 
-from __future__ import annotations
-
 import re
 from enum import IntEnum
 

@@ -3,8 +3,6 @@
 ``readable_key`` is for people. ``shown`` and ``shown_key`` are the notation that commands read back, as TSV has it.
 """
 
-from __future__ import annotations
-
 import re
 
 from flaredb.model.keys import decode_memcomparable, format_key

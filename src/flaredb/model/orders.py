@@ -5,8 +5,6 @@ Otherwise it drops the order without an answer. PD sees the effect of an order i
 an order that had none.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum, StrEnum
 
 from flaredb.model.ids import RegionId

@@ -4,8 +4,6 @@ Refusal and Rejected are decoded from responses, ResponseLost and NotSent come f
 ``client/core/backoff.py`` says what the client does about each.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from flaredb.model.region import Peer, Region

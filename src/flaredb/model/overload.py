@@ -4,8 +4,6 @@ A Throttle says how many calls may begin in a store. A WaitQueue says who is nex
 All times are in milliseconds.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, insort
 from collections import OrderedDict

@@ -5,8 +5,6 @@ one with as many rows as its limit, and its client asks for what follows the las
 and the client need not know whether the store has observed the limit.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from itertools import accumulate

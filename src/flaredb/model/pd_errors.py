@@ -1,7 +1,5 @@
 """Errors of calls to PD, as their callers see them."""
 
-from __future__ import annotations
-
 from flaredb.model.errors import ConfigError, FlareDBError
 
 LEADERLESS = "PD-Leaderless"

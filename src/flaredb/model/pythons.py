@@ -3,8 +3,6 @@
 See docs/design/disks.md#the-binding.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

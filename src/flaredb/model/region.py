@@ -1,7 +1,5 @@
 """Regions: contiguous key ranges, each replicated by its own Raft group."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Container
 from enum import IntEnum

@@ -3,8 +3,6 @@
 See docs/design/deploy.md#releases.
 """
 
-from __future__ import annotations
-
 import re
 
 RELEASE = "0.12"

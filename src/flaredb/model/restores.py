@@ -1,7 +1,5 @@
 """What PD records of a restore, from before its first change until its end (docs/design/backups.md), and afterwards."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.model.notation import readable_range

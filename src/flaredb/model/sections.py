@@ -6,8 +6,6 @@ a setting are written once. The unit at the end of a field's name says how its v
 key ``raft-entry-max-size`` with a size.
 """
 
-from __future__ import annotations
-
 import difflib
 import json
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Timestamps with a MAC, by which a client proves to a store that PD has issued them (docs/design/pd.md#signatures)."""
 
-from __future__ import annotations
-
 from hashlib import blake2s
 from hmac import compare_digest
 

@@ -9,8 +9,6 @@ sizes engine/rocks_space.py computes:
 4. ``room_bytes`` below ``last_bytes``: no transaction may begin to delete, but those that have begun may end.
 """
 
-from __future__ import annotations
-
 from flaredb.support.lazy_dataclasses import dataclass
 
 TOO_FULL = "is too full for a snapshot"

@@ -1,7 +1,5 @@
 """How many failure domains, which are machines or zones, a Raft group can lose and still have a majority."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import zip_longest

@@ -1,7 +1,5 @@
 """The keys of tables as people see them. Their format is in docs/design/tables.md#format."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 from flaredb.tuples import Key, completed, pack, unpack, unpack_leading

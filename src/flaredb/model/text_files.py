@@ -1,7 +1,5 @@
 """Byte order marks, which editors and spreadsheets on Windows put at the start of text files."""
 
-from __future__ import annotations
-
 _MARKED = ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
 """The mark of UTF-32 begins like that of UTF-16, so it comes first."""
 

@@ -1,7 +1,5 @@
 """How callers share requests for timestamps, in a client and in a store that is their proxy (docs/design/pd.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

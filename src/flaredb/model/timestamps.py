@@ -1,7 +1,5 @@
 """The form of PD's timestamps: Unix time in milliseconds << LOGICAL_BITS | a counter within the millisecond."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 LOGICAL_BITS = 18

@@ -1,7 +1,5 @@
 """Tuple keys as people read and type them: a prefix and a tuple, such as ``b'issues/'+('web', 10)``."""
 
-from __future__ import annotations
-
 import ast
 import math
 import re

@@ -1,7 +1,5 @@
 """Durations and sizes as people write them in configuration files and orders: "1h30m", "500ms", "8MiB"."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 

@@ -3,8 +3,6 @@
 See docs/design/backups.md#restores.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Watching a range: the command, its result, and positions in the sequence of changes."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import ClassVar
 

@@ -13,8 +13,6 @@ client never reads state that a power cut could still undo. Timestamps are the e
 durable bound depend on no other write and leave at once, and nothing queues behind an early renewal of that bound.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """The first regions of a cluster: one created by the first store, or several that PD creates and places itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import zip_longest
 

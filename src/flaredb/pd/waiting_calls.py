@@ -4,8 +4,6 @@ Official clients use up all their retries within milliseconds if PD refuses them
 in PD lets them get through an election or the start of the cluster.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from flaredb.pd.cluster.messages import Called

@@ -1,7 +1,5 @@
 """Settings of PD's own Raft group."""
 
-from __future__ import annotations
-
 from flaredb.model.limits import GIB
 from flaredb.store.config import StoreConfig
 from flaredb.store.settings import FlowControlConfig

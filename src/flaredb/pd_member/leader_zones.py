@@ -1,7 +1,5 @@
 """Lets a member in the leader-zones lead PD, since transactions ask the leader for timestamps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.labels import ZONE_LABEL, label_value

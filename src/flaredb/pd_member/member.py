@@ -12,8 +12,6 @@ No answer leaves unless this member certainly led during its call: a lease cover
 So timestamps stay in real-time order, and no client reads state that a later leader has already changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from random import Random

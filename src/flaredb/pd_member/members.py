@@ -1,7 +1,5 @@
 """The rows about members in the replicated region, behind those of PD's core (pd/cluster/state.py)."""
 
-from __future__ import annotations
-
 import struct
 
 from flaredb.engine.base import CF_DEFAULT, Engine

@@ -4,8 +4,6 @@ A new member begins as a learner, so it does not count for the quorum while it h
 snapshot, and is promoted once it has caught up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any

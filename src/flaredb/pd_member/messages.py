@@ -1,7 +1,5 @@
 """Inputs and effects of a PD member, beyond those of the store's core and PD's core, which it passes on."""
 
-from __future__ import annotations
-
 from flaredb.pd.cluster.messages import Answer, Called
 from flaredb.pd.cluster.messages import Fatal as PdFatal
 from flaredb.pd.cluster.messages import Note as PdNote

@@ -4,8 +4,6 @@ The data may be older than the cluster. So the first leader raises the bounds of
 the lost members can have given out, before it answers anything.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from random import Random

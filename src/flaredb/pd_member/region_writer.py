@@ -4,8 +4,6 @@ Several requests at once could leave holes: one may be refused while a later one
 in a later term could undo what another leader has written in between, such as the bound of the allocated ids.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """PD's rows in the replicated region, as the placement core reads and writes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from flaredb.engine.base import CF_DEFAULT, Engine

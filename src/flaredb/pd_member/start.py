@@ -5,8 +5,6 @@ rows are in the region of the group. Versions without replication kept them in `
 moves them, in one batch.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from random import Random

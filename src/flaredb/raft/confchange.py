@@ -5,8 +5,6 @@ majorities of the old and the new configuration share a member; everything large
 (section 4.3).
 """
 
-from __future__ import annotations
-
 from .errors import ConfChangeError
 from .quorum import JointConfig
 from .tracker import Configuration

@@ -5,8 +5,6 @@ numbers are unsigned LEB128, the context is the rest. Empty bytes are the defaul
 EntryConfChangeV2 leaves a joint configuration.
 """
 
-from __future__ import annotations
-
 from .errors import CodecError
 from .types import (
     ConfChange,

@@ -1,7 +1,5 @@
 """Settings of one node."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 

@@ -3,8 +3,6 @@
 Sources: paper sections 5.2 and 5.4.1; dissertation sections 4.2.3 (disruptive servers), 6.2 and 9.6 (pre-vote).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 

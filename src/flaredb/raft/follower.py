@@ -3,8 +3,6 @@
 Sources: paper sections 5.3 (AppendEntries receiver), 7 (snapshots); dissertation section 6.4 (forwarded reads).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from . import confchange, election

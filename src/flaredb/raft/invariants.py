@@ -1,7 +1,5 @@
 """What must hold of a node between any two calls. Tests and the simulator ask after every step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from .confchange import check_configuration

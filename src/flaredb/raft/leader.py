@@ -4,8 +4,6 @@ Sources: paper sections 5.3 and 5.4.2; dissertation sections 3.10 (transfer), 10
 Reads are in reads.py.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from . import confchange, election, reads

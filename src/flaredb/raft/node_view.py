@@ -1,7 +1,5 @@
 """What users of a RawNode may ask about its state machine."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 
 from .progress import Progress

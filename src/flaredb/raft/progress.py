@@ -1,7 +1,5 @@
 """What a leader believes of one member: how far its log matches, and how fast it may be sent more."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

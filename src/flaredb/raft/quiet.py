@@ -5,8 +5,6 @@ says whether a node can, and makes it safe to resume. Hibernation affects livene
 depends on it, and nothing here changes the term, the vote or the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Majorities, alone and in joint configurations."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 from enum import IntEnum
 from typing import Final

@@ -8,8 +8,6 @@ Sources: Ongaro & Ousterhout, In Search of an Understandable Consensus Algorithm
 Ongaro, Consensus: Bridging Theory and Practice (2014), "dissertation". Public names follow tikv/raft-rs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Final

@@ -1,7 +1,5 @@
 """The log as the core sees it: the storage, then the unstable tail, and the three marks on it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from .errors import Compacted, RaftInvariantError, StorageError

@@ -8,8 +8,6 @@ The calls are `ready()`, 1, 2, `advance_append_async(rd)`, and when the sync is 
 further Readys may come in between. `advance_apply_to` follows 5.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 from random import Random

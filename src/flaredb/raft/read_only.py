@@ -1,7 +1,5 @@
 """Read requests that wait for proof that their leader still leads (dissertation section 6.4)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from .config import ReadOnlyOption

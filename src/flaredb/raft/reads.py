@@ -4,8 +4,6 @@ Source: dissertation sections 6.4 (ReadIndex) and 6.4.1 (leases). Neither works 
 entry of its own term: until then its commit index may lag behind what an earlier leader acknowledged.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from .types import INVALID_ID, Message, MessageType, ReadState, StateRole

@@ -4,8 +4,6 @@ Each method does what ``step``, ``propose`` or a Ready would do in one common ca
 any other case it changes nothing and says so, and the caller takes the general way. The two ways mix freely.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Tables from message types to step functions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 

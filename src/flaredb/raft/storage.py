@@ -3,8 +3,6 @@
 The core never writes a Storage: the application does, with what a Ready hands it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The configuration, the members' progress and the votes of the running election."""
 
-from __future__ import annotations
-
 from collections.abc import Container, ItemsView
 
 from .progress import Progress

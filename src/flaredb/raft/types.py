@@ -5,8 +5,6 @@ Hot types are slotted and mutable for speed; after an Entry has been appended or
 changes it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """The tail of the log that no Ready has handed out yet, and the snapshot that waits likewise."""
 
-from __future__ import annotations
-
 from .errors import RaftInvariantError
 from .types import Entry, Snapshot
 

@@ -3,8 +3,6 @@
 See docs/design/tables.md#recipes.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.client.interface import Plan, ScanSpec, decimal_sum

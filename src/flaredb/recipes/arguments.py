@@ -1,7 +1,5 @@
 """Checks the arguments of recipes, so that a wrong one fails at once and not at the first use."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import SupportsFloat
 

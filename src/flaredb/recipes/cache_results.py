@@ -1,7 +1,5 @@
 """Encodes the result of a cached function, or refuses one that its caller could tell from its copy."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress

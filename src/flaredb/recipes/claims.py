@@ -1,7 +1,5 @@
 """What both kinds of queue know of a claimed job."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

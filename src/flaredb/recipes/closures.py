@@ -3,8 +3,6 @@
 See docs/design/tables.md#recipes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect

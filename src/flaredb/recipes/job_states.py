@@ -1,7 +1,5 @@
 """How a queue stores the place, the state and the key of a job (aio/database_jobs.py)."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.errors import NotSupportedError

@@ -3,8 +3,6 @@
 See docs/design/tables.md#recipes.
 """
 
-from __future__ import annotations
-
 from flaredb.model.timestamps import MICROSECOND_BITS
 
 RAW_WAIT_MS = 2_000

@@ -1,7 +1,5 @@
 """How long a holder may rely on a key that it has written with a ttl."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flaredb.client.interface import now_s, wall_s

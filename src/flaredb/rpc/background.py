@@ -4,8 +4,6 @@ asyncio keeps the exception of a task until the task is awaited. So without this
 background loop without any notice.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine

@@ -1,7 +1,5 @@
 """The tool's side of a backup's stream with one store (wire/backup_stream.py)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Unary gRPC calls on a blocking socket, for code that may have neither an event loop nor threads."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import time

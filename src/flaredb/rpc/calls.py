@@ -1,7 +1,5 @@
 """gRPC calls for coroutines, on top of the callbacks of a Stream."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Generator

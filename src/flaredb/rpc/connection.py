@@ -1,7 +1,5 @@
 """The client's side of one HTTP/2 connection that carries gRPC calls (RFC 9113). Bytes in; bytes and callbacks out."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from struct import Struct

@@ -4,8 +4,6 @@ A forked child lets go of them. A program may also close them by their numbers, 
 numbers for files of its own, which must be left alone.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

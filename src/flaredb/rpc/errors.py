@@ -1,7 +1,5 @@
 """How a gRPC call fails."""
 
-from __future__ import annotations
-
 from flaredb.wire.http2 import Status
 
 

@@ -1,7 +1,5 @@
 """The headers of gRPC calls on the client's side: those of requests encoded, those of responses decoded."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from math import ceil
 from typing import NamedTuple

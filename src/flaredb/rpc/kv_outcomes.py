@@ -1,7 +1,5 @@
 """What a store's response, or the gRPC status of its call, means for a request."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """The limits and times of a connection to a store."""
 
-from __future__ import annotations
-
 from flaredb.model.limits import KIB, MIB
 from flaredb.support.lazy_dataclasses import dataclass
 

@@ -5,8 +5,6 @@ So it admits those whom TLS admits with that key, and a copy of the directory, w
 The name is in Linux's abstract namespace: there is no file to copy or to leave behind, and no path that is too long.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Log lines with fields. server/observe/logs.py formats them."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

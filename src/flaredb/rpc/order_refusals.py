@@ -5,8 +5,6 @@ gives the region no other orders meanwhile, which blocks drains and repairs. The
 through PD's HTTP API, like ``pd-ctl operator remove``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Logs the begin and the end of an outage, instead of every failure in between."""
 
-from __future__ import annotations
-
 import logging
 
 from flaredb.rpc.log_event import log_event

@@ -4,8 +4,6 @@ Each attempt of a call has its own timeout. While PD cannot be reached, the call
 in PD's answer is raised at once. The errors are in ``pd_errors``, the region heartbeat stream in ``pd_heartbeats``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

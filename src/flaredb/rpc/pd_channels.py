@@ -1,7 +1,5 @@
 """The connections of one caller to PD's members, and the calls under way on them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

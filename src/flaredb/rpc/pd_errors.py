@@ -1,7 +1,5 @@
 """Turns PD's refusals and gRPC statuses into errors (wire facts 3.3)."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 

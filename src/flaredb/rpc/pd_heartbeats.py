@@ -4,8 +4,6 @@ Heartbeats wait in a bounded queue that keeps only the newest of each region. Wh
 Heartbeats may be lost then, so ``on_connected`` tells the store to report all regions that it leads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Keeps track of PD's leader and members as they change (docs/design/clients.md#failures)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

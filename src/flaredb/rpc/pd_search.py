@@ -1,7 +1,5 @@
 """One search for PD's leader. A member that does not answer delays it only for a moment (docs/design/clients.md)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple

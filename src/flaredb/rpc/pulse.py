@@ -4,8 +4,6 @@ It uses health checks, because servers limit HTTP/2 pings. Any response counts, 
 wait behind a transfer in either direction, so that transfer's progress counts too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Of the event loop it needs only timers, ``getaddrinfo`` and callbacks for file d
 loops, on uvloop, and on the synchronous client's (client/runtime/poll_loop.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

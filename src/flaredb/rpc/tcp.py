@@ -1,7 +1,5 @@
 """The kernel's view of a TCP connection. On other systems than Linux, and for other sockets, all counts are 0."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """How a process describes itself to others."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import os

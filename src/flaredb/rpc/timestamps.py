@@ -3,8 +3,6 @@
 The request goes to PD, or to a store that PD has named as a proxy. If that is late or fails, PD is asked too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -5,8 +5,6 @@ at most half of those of the link's own connection, so that other calls always f
 connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections import Counter

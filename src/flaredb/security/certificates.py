@@ -4,8 +4,6 @@ All have P-256 keys, because their handshakes are several times cheaper than RSA
 and Go demand of an X.509 certificate.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 For gRPC channels see ``flaredb.rpc.channels``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

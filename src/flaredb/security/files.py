@@ -1,7 +1,5 @@
 """Replaces a file without giving anyone access who had none."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

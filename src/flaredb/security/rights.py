@@ -10,8 +10,6 @@
 A list of names in the settings replaces the default of its right.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from enum import Flag, auto
 

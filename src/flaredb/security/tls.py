@@ -4,8 +4,6 @@ A process has one ``Tls``. Whatever connects or listens takes its context from t
 files count from the next connection on, and existing connections continue.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import ssl

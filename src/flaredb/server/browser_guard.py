@@ -3,8 +3,6 @@
 Tools such as pd-ctl, curl, Prometheus and ``flaredb ctl`` send none of the headers checked here.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The control groups of this process, in version 1 or 2."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath

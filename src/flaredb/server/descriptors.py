@@ -4,8 +4,6 @@ The kernel gives a new descriptor the lowest free number, so the number of a new
 Connections with high numbers are refused. The rest stays free for the engine, which must stop if it cannot open a file.
 """
 
-from __future__ import annotations
-
 import resource
 
 from flaredb.support.lazy_dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Advice for the operator after a server process ended because of its disk."""
 
-from __future__ import annotations
-
 from flaredb.model.exits import EXIT_ENGINE_FAILED, EXIT_STATE_CORRUPT
 
 

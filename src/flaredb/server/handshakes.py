@@ -4,8 +4,6 @@ A handshake costs the event loop about 3 ms. All ports of a process share one bu
 from one delays the others by little.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import OrderedDict, deque

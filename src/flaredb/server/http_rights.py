@@ -2,8 +2,6 @@
 by prefix are on, all pages except OPEN_PAGES and the console's static files need the right to read all keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 from typing import TYPE_CHECKING
 from urllib.parse import unquote

@@ -5,8 +5,6 @@ need cannot be kept like that. A server of a cluster imports them before it serv
 they have run for longer than a short program (docs/design/deploy.md#directories).
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import os

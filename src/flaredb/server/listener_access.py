@@ -3,8 +3,6 @@
 The first byte tells TLS from plain text, so both can share a port while a cluster changes to TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

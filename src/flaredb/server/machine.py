@@ -1,7 +1,5 @@
 """Which of its machine's disks a process uses."""
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

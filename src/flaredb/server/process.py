@@ -1,7 +1,5 @@
 """Runs a server process, a store or PD, until it is told to stop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math

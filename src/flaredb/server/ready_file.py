@@ -1,7 +1,5 @@
 """The ready file: tells the process that started a server that it is serving, and its addresses."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -16,8 +16,6 @@ The thread marks a sync (engine/rocks_mark.py) after it has reported it, to spar
 interpreter lock. When writes pause, one more sync sends the last mark to the disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -4,8 +4,6 @@ It tries one change at a time, and keeps it if the run still fails with the same
 change helps, or after ``TRIES_MAX`` tries. Changes that make a failure easier to understand come first.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The sizes of slices and pages, which a seed draws. With the real ones, the few keys of a run fit into one of each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from random import Random

@@ -4,8 +4,6 @@ The seed determines everything. Every part of the simulation has a random stream
 part does not change the random numbers of others.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from heapq import heappop, heappush

@@ -1,7 +1,5 @@
 """What there is to say about backups. Pure."""
 
-from __future__ import annotations
-
 from flaredb.status.facts import BackupFacts
 from flaredb.status.words import about, ago
 

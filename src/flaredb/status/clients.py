@@ -1,7 +1,5 @@
 """The busiest clients of all stores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

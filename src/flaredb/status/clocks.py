@@ -1,7 +1,5 @@
 """What there is to say about wrong clocks. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

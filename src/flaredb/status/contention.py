@@ -1,7 +1,5 @@
 """The most contended keys of all stores, and the transactions that hold locks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Sentences about damaged stores."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 

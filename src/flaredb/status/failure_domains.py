@@ -7,8 +7,6 @@ the stores that do not serve. A member of PD is sound if its leader has heard of
 A process without a zone, in a cluster that has zones, may be in any of them. So it counts as lost with each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What there is to say about late garbage collection and a late continuous backup. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 

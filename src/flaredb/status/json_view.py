@@ -1,7 +1,5 @@
 """The whole state of a cluster as JSON: what ``flaredb status`` and ``top`` print, and PD's console shows."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from dataclasses import asdict

@@ -3,8 +3,6 @@
 That leader judges the cluster itself for its console, so that verdict is passed on.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Groups stores by machine and by disk, and names such groups in sentences. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.labels import HOST_LABEL

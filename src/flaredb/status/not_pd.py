@@ -1,7 +1,5 @@
 """Finds out what listens where PD was expected, because users often give a store's address instead of PD's."""
 
-from __future__ import annotations
-
 import http.client
 from collections.abc import Iterable
 

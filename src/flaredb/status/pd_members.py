@@ -1,7 +1,5 @@
 """Judges PD's members: which are missing, and how many more may fail. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.status.facts import PdMemberFacts

@@ -5,8 +5,6 @@ its addresses and hears its partners. The promise holds if the sound voters that
 See docs/design/deploy.md#health.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Chooses a member of PD that responds: a frozen one accepts connections, and orders cannot be repeated."""
 
-from __future__ import annotations
-
 import http.client
 import queue
 import socket

@@ -1,7 +1,5 @@
 """What there is to say about stores that refuse PD's rights or client limits. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.status.facts import ClusterFacts

@@ -1,7 +1,5 @@
 """Extracts the numbers that ``top`` and ``doctor`` show from a store's metrics, FlareDB's or TiKV's. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The slowest requests of all stores."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.status.pd_http import Pd

@@ -1,7 +1,5 @@
 """Warnings about disks that fill, each with its next step. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from flaredb.model.cluster import SpaceState

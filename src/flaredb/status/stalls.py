@@ -1,8 +1,6 @@
 """Judges what runs but gets nowhere: slow disks and links, full disks, stores that freeze or keep exiting, stuck
 regions and moves, stranded replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The rows of a table of stores: the totals of each machine, and below them the stores that stand out. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds out whether TLS is the reason why PD does not answer. A server refuses a wrong handshake without saying why."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 

@@ -1,7 +1,5 @@
 """Formats numbers, lists and times for sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """What to do about zones, and what a drain or the removal of a member of PD would cost. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Applying is deterministic: it depends on the entry, the region and the data, nev
 What the operations of a write do is in writes/rows.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

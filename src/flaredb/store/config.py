@@ -3,8 +3,6 @@
 Every queue has its bound in one of the two files.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -3,8 +3,6 @@
 Rights do not use it. They must refuse a command that they do not know, and may narrow one before it is described.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Any

@@ -1,7 +1,5 @@
 """What must hold after every step. Run by tests and the simulator; a broken one stops the process (AssertionError)."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from flaredb.store.hibernation.hibernated import Hibernated

@@ -1,7 +1,5 @@
 """Reads and buries the replicas in the engine of a store that does not run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from flaredb.engine.base import CF_META, CF_RAFT, Engine

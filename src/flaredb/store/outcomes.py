@@ -1,7 +1,5 @@
 """Updates the state in memory after the batch of a step is written: splits, membership changes and snapshots."""
 
-from __future__ import annotations
-
 from flaredb.store.applier import CompareReached, Outcome
 from flaredb.store.intake import admit, admit_parked
 from flaredb.store.messages import INSTALLED, INSTALLING

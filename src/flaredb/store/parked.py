@@ -4,8 +4,6 @@ Requests that wait for a key are not here, because they keep their place in its 
 See docs/design/cores.md#requests.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Deletion of user data by range, in all column families for user data."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_META, WriteBatch
 from flaredb.model.commands import DATA_CFS
 from flaredb.model.keys import sample_key

@@ -1,7 +1,5 @@
 """The regions that a job has yet to read, and how far it has come in each."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
 from itertools import islice

@@ -4,8 +4,6 @@ The core cannot time a slice, so its cost is estimated from rows and bytes. Whil
 followed by a pause for all jobs. Only a job that is urgent, or that falls behind the writes, runs during a pause.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

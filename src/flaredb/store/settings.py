@@ -3,8 +3,6 @@
 Keys and defaults are TiKV's where the meaning is the same. `server/settings/settings.py` has the other sections.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Literal
 

@@ -1,8 +1,6 @@
 """The background jobs of a store: split checks, resampling, scans for watches, the backfill and cleanup of the
 index, and the removal of expired rows and old versions."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.store.expiry.sweeps import Sweeps
 from flaredb.store.hibernation.hibernated import Hibernated

@@ -1,7 +1,5 @@
 """Lets changes to the names in a directory survive a power cut."""
 
-from __future__ import annotations
-
 import os
 
 

@@ -5,8 +5,6 @@ and makes the slots here, so ``fields``, ``replace`` and ``match`` work as usual
 standard decorator, and a frozen one of those cannot inherit from one of these. See docs/design/deploy.md#directories.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn

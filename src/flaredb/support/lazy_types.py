@@ -8,8 +8,6 @@
 A stand-in serves only in annotations.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 

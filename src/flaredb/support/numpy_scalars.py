@@ -1,7 +1,5 @@
 """NumPy's scalars as Python's own values, without importing NumPy."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

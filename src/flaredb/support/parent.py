@@ -4,8 +4,6 @@ The parent holds the writing end of a pipe and names the reading end in FLAREDB_
 the parent ends, the kernel closes its end of the pipe and the read returns.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

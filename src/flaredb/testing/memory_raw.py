@@ -1,7 +1,5 @@
 """Raw commands on rows in memory: the stores' own rules (store/writes/rows.py), one command after the other."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from heapq import heappop, heappush

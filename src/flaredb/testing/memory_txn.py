@@ -1,7 +1,5 @@
 """Transactions on rows in memory: the servers' own decisions (``flaredb.txn``), one after the other."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

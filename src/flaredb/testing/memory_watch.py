@@ -1,7 +1,5 @@
 """Watches of memory clients: what has changed in a MemoryStore since the first watch began."""
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 

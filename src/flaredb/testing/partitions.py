@@ -5,8 +5,6 @@ knows which pair a connection belongs to. For a pair that is cut, it keeps readi
 network, the connection is silent rather than closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -9,8 +9,6 @@ A row is a hint: none may be missing, but any may be outdated. What has happened
 See docs/design/mvcc.md#index.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -5,8 +5,6 @@ The structs are sent as MessagePack arrays. A store refuses more fields than it 
 See docs/design/txn.md#one-request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Sequence
 from hashlib import blake2b
 

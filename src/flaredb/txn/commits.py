@@ -3,8 +3,6 @@
 See docs/design/mvcc.md#watches.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from flaredb.support.lazy_dataclasses import dataclass

@@ -4,8 +4,6 @@ A command names a transaction by its start_ts, which anybody can guess. So the l
 client may end only those whose transaction, as far as the lock shows, lies in the keys that it may write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from flaredb.model.grants import Prefixes

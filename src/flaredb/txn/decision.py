@@ -1,7 +1,5 @@
 """What a command does, once it is decided."""
 
-from __future__ import annotations
-
 from flaredb.model.commands import Operation
 from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.answers import WriteAnswer

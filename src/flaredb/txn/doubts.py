@@ -4,8 +4,6 @@ TiKV's clients draw conclusions of their own. Some know no async commit; some ta
 that the whole transaction is rolled back; some roll back after a commit whose response was lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from flaredb.model.commands import Request

@@ -1,7 +1,5 @@
 """Operations that lock, commit and roll back one key."""
 
-from __future__ import annotations
-
 from flaredb.model.commands import DELETE as DELETE_ROW
 from flaredb.model.commands import PUT as PUT_ROW
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, TXN_LOCK, Operation

@@ -5,8 +5,6 @@ as many keys as the inverse of its chance to be there (Horvitz and Thompson). Th
 a figure whose error is too large is replaced by reading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping
 from dataclasses import dataclass
 from random import Random

@@ -5,8 +5,6 @@ that it was locked, committed or rolled back, in rows that no read sees and that
 See docs/design/txn.md#outcomes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field
 

@@ -5,8 +5,6 @@ holds hints, of which none may be missing but any may be outdated: what a watch 
 it needs no snapshot.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Generator, Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """Commands that finish transactions or extend their life: commit, rollback, cleanup, heartbeat, resolving locks."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation

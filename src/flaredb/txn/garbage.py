@@ -1,7 +1,5 @@
 """Removing versions and records that no read at or above the safe point needs."""
 
-from __future__ import annotations
-
 from flaredb.model.commands import DELETE as DELETE_ROW
 from flaredb.model.commands import TXN_HISTORY, TXN_LATEST, Operation
 from flaredb.txn.answers import GarbageAnswer

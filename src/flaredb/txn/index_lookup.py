@@ -24,8 +24,6 @@ The request is sent as a MessagePack array, and a store refuses more fields than
 See docs/design/tables.md#lookups for the rejected alternatives.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable
 from operator import itemgetter

@@ -5,8 +5,6 @@ count if it only selects existing locks, or is an upper limit. Nor does MAX_TS w
 See docs/design/pd.md#signatures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pessimistic locks: taken before the prewrite, and given back without a record."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation

@@ -3,8 +3,6 @@
 Both are ordinary reads, which see locks, range deletes and expiry as all others do.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Generator
 from operator import itemgetter

@@ -1,7 +1,5 @@
 """Decides a command on many keys part by part, so that a store can do other work in between."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.model.commands import Operation

@@ -1,7 +1,5 @@
 """Prewrite: the first phase of a commit, or all of it (one-phase commit)."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation

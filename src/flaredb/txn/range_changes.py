@@ -4,8 +4,6 @@ The changes name transactions, not rows. So those that end a lock need no latch:
 See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice, takewhile
 

@@ -1,7 +1,5 @@
 """Removing the tombstones that every read sees, with the rows that they hide (docs/design/txn.md#ranges)."""
 
-from __future__ import annotations
-
 from itertools import islice, takewhile
 
 from flaredb.model.commands import DELETE_RANGE, TXN_HISTORY, TXN_LATEST, Operation

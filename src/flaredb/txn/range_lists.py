@@ -4,8 +4,6 @@ In such a list fences may overlap, and every tombstone notes the writes in its r
 replica must make exactly the same list as one of 0.4 did, because replicas are compared by it.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.txn.range_records import FENCE, TOMBSTONE, RangeRecord, RangeRecords, joined, outside

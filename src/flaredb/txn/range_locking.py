@@ -4,8 +4,6 @@ Others meet a range lock as an ordinary lock on the key that they want, and end 
 need know nothing of ranges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

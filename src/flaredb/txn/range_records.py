@@ -4,8 +4,6 @@ All bounds here are encoded keys, or END. A region's RangeRecords never change: 
 read keeps those of its moment. See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import accumulate, islice, pairwise

@@ -4,8 +4,6 @@ The result is what deletes of single keys would have left. Locks that only prote
 See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import groupby

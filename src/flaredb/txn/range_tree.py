@@ -4,8 +4,6 @@ Each node knows the keys and the commit timestamps below it, so a search enters 
 See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import heappop, heappush

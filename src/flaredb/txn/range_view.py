@@ -4,8 +4,6 @@ A key under a tombstone looks as if the same transaction had deleted it by name:
 DELETE, and its real row is the newest version in ``txn-history``. Whoever writes the key stores these two rows first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Commands without keys, which concern a whole region, in slices."""
 
-from __future__ import annotations
-
 from flaredb.model.grants import Prefixes
 from flaredb.support.lazy_dataclasses import dataclass
 from flaredb.txn.commands import MAX_TS, CollectGarbage, PessimisticRollback, RangeCommand, RangeMode, ResolveLock

@@ -1,7 +1,5 @@
 """Reads at a timestamp."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import replace

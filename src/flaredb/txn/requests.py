@@ -1,7 +1,5 @@
 """Checks of requests that need no row. What fails gets an Abort whose text tells the user what to change."""
 
-from __future__ import annotations
-
 from flaredb.model.modify import Action
 from flaredb.model.notation import readable_key
 from flaredb.txn.answers import Abort

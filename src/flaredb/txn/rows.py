@@ -12,8 +12,6 @@ A Version is its kind, commit_ts, start_ts, newest_ts (8 bytes each, big-endian)
 The kinds that expire have the Unix time in milliseconds, in 8 bytes, before the value.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Iterable, Sequence
 from operator import itemgetter

@@ -1,7 +1,5 @@
 """What became of a transaction: requests to its primary and to the other keys of an asynchronous commit."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.model.commands import Operation

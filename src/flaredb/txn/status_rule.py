@@ -9,8 +9,6 @@
 :func:`stored_status` applies it to stored rows. Clients gather the same evidence by requests and call :func:`judge`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import Enum
 from typing import NamedTuple

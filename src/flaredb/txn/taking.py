@@ -3,8 +3,6 @@
 The choice is only a guess: what it has read becomes the conditions of the write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

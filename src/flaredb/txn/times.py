@@ -1,7 +1,5 @@
 """Timestamps of PD: physical milliseconds and a counter of 18 bits."""
 
-from __future__ import annotations
-
 from flaredb.model.timestamps import LOGICAL_BITS
 from flaredb.txn.commands import MAX_TS
 

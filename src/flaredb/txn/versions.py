@@ -1,7 +1,5 @@
 """Searches in the committed versions of one key, and what became of a transaction there."""
 
-from __future__ import annotations
-
 from flaredb.txn.commands import MAX_TS
 from flaredb.txn.rows import (
     ABSENT,

@@ -1,7 +1,5 @@
 """What a decision sees: the rows of the transactional column families."""
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from bisect import bisect_left, insort

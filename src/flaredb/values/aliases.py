@@ -6,8 +6,6 @@ behind such code are verified after reading, and are given under their aliases i
 See docs/design/tables.md#values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds the parts of a value that read back with another meaning (docs/design/tables.md#values)."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum

@@ -1,7 +1,5 @@
 """The check before each write: the value reads back with the same meaning, or is refused (docs/design/tables.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Set
 from datetime import datetime, time
 from decimal import Decimal

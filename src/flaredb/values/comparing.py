@@ -1,7 +1,5 @@
 """Compares a value with what its bytes read back as."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections import deque

@@ -1,7 +1,5 @@
 """The records within a type that msgspec decodes: which fields they would drop, and which they have renamed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """JSON and MessagePack by msgspec, with what it lacks: Pydantic's models, subclasses of times, and a fixed order."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Pydantic's models as JSON. It has the names of their fields, not the aliases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property, lru_cache

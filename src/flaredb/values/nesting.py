@@ -1,7 +1,5 @@
 """The limit on nesting. Python's stack must suffice to read, compare and delete whatever was written."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from itertools import chain, compress, repeat

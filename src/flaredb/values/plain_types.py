@@ -3,8 +3,6 @@
 It is a shortcut for large values and those without a type: where it cannot tell, they are read back.
 """
 
-from __future__ import annotations
-
 import gc
 from datetime import UTC, timedelta
 from decimal import Decimal

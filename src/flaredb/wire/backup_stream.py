@@ -4,8 +4,6 @@ The tool sends one request after the other; each has one answer, ``Read`` chunks
 the rows: when it ends, the store forgets it and lets writes go on.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any, NamedTuple
 

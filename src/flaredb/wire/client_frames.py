@@ -1,7 +1,5 @@
 """BatchCommands frames on the client's side: encoding requests and decoding responses (wire facts 3.8)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Encoding of the clock reports between a store and PD, in the field ``clock`` of StoreHeartbeat."""
 
-from __future__ import annotations
-
 import msgspec
 
 from flaredb.model.clocks import ClockReport

@@ -6,8 +6,6 @@ response    [changes, reached, next_ts, stamp, is_held, locks, lost, deleted]   
 lock        [key, primary, start_ts, ttl, txn_size]
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

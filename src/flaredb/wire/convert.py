@@ -3,8 +3,6 @@
 Fields that the model does not have (encryption, flashback, witness) are left unset in messages.
 """
 
-from __future__ import annotations
-
 from flaredb.model.cluster import NodeState, StoreMeta, StoreState
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer, PeerRole, Region, RegionEpoch

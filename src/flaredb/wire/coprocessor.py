@@ -9,8 +9,6 @@ FlareDB's. The modules document the payloads.
     flaredb.watch    watch_calls.py
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

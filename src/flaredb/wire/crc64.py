@@ -1,7 +1,5 @@
 """CRC-64/XZ, the checksum of RawChecksum (wire facts 2.4)."""
 
-from __future__ import annotations
-
 from anycrc import Model
 
 _calculate = Model("CRC64-XZ").calc

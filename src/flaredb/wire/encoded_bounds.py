@@ -5,8 +5,6 @@ key, which moves no encoded key to another region. A region that holds no encode
 See docs/design/clients.md#region-bounds.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -23,8 +23,6 @@ A new leader's first entry has an empty payload. Followers store these bytes and
 changes its meaning: a new form gets a new number.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar
 

@@ -4,8 +4,6 @@ Clients act on the member that is set and show the message to people, so both ar
 clients take an error with only a message as 'ask another replica' (wire facts 3.5).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

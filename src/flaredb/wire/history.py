@@ -1,7 +1,5 @@
 """Records on disk of what watches can read: the changes of one log entry, since when they are kept, and gaps."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import msgspec

@@ -1,7 +1,5 @@
 """HTTP/2 frames and header fields, for servers and clients (RFC 9113, 4.1 and 6; RFC 7541; gRPC over HTTP/2)."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """The call by which PD asks a store what helps to tell raw clients from transactional ones (docs/design/clients.md)."""
 
-from __future__ import annotations
-
 import msgspec
 
 KEYSPACES_IN_USE = "/flaredb.Bounds/DataKinds"

@@ -4,8 +4,6 @@ request     ranges: one, which starts at the key; data: action:1 column family:1
 response    data: 00 for no answer; 01 answer; 02 why the value does not allow it, as text
 """
 
-from __future__ import annotations
-
 import struct
 from typing import TYPE_CHECKING, Any
 

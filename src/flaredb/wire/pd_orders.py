@@ -1,7 +1,5 @@
 """Orders on the region heartbeat stream: pdpb.RegionHeartbeatResponse <-> model/orders."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.model.orders import (
     ChangeKind,

@@ -3,8 +3,6 @@
 Regions are encoded by wire/states.py, as on stores.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from flaredb.model.cluster import NodeState, StoreMeta, StoreProcess, StoreState

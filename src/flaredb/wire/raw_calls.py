@@ -3,8 +3,6 @@
 Unary calls and BatchCommands frames are both served by this table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any

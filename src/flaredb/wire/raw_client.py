@@ -3,8 +3,6 @@
 Frequent requests and responses are encoded and decoded without protobuf's objects, which cost several times as much.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Encoding of the records that stores and PD keep on disk: one version byte, then MessagePack."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Final
 
 import msgspec

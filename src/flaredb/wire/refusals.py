@@ -1,7 +1,5 @@
 """errorpb -> Refusal: how clients read region errors, including those that only TiKV sends."""
 
-from __future__ import annotations
-
 from flaredb.model.errors import DAMAGED, DENIED
 from flaredb.model.outcomes import Cause, Refusal, Rejected
 from flaredb.wire.convert import peer_from_pb, region_from_pb

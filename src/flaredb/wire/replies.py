@@ -4,8 +4,6 @@ A response has either a result, a region error, or the text of a refusal, becaus
 error is set (wire facts 3.6). Encoders return bytes, from which frames are assembled without another encoding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

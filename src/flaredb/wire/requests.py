@@ -6,8 +6,6 @@ A write of very many rows is returned as ``WriteParts``.
 Clients expect checks in this order: cluster id, request, region (wire facts 3.5).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple, final
 

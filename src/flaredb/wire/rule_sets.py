@@ -6,8 +6,6 @@ A store asks ``EXCHANGE_RULE_SETS`` again and again. Each side takes what descen
 was rebuilt gets them back from the stores. PD delays an answer that has no news.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import msgspec

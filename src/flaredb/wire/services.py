@@ -4,8 +4,6 @@ Servers register generic handlers from these tables and clients build their call
 service code. So paths, message types and streaming are defined once, in proto/.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from google.protobuf.descriptor import FileDescriptor, MethodDescriptor

@@ -5,8 +5,6 @@ watched or has range records, these records follow (store/watches/history.py, st
 the store's own family ``raft``. The stream and the snapshot files add the length and checksum of each chunk.
 """
 
-from __future__ import annotations
-
 from operator import lt
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """SplitRegion: decodes the request to a command, and encodes the response."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.model.commands import Split

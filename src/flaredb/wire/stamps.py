@@ -4,8 +4,6 @@ The metadata of a stream name the client's machine, and each message ends with a
 do not know them ignore both. See docs/design/leaders.md#leases.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from struct import Struct

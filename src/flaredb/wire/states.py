@@ -3,8 +3,6 @@
 Records are MessagePack arrays behind one version byte. Log entries are a fixed header and the unchanged payload.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Table of the transactional calls, as ``raw_calls`` has the raw ones."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.errors import RegionError

@@ -4,8 +4,6 @@ request     [after | nil, with_old, size_bytes_max, wait_ms], and the range in `
 response    [entries, next, lost]     as model/watch.py documents Changes
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """Latencies, loads and reports: what is counted, and how it is told."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Running a load against a client whose time is made up; and the command's arguments."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

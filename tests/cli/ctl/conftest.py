@@ -1,7 +1,5 @@
 """``flaredb ctl`` against a PD in this process."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs the command line in a thread, beside the PD that it asks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """pd-ctl's grammar: which order each line gives, and what is refused before PD is asked."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

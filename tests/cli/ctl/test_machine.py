@@ -1,7 +1,5 @@
 """``flaredb ctl machine`` against PD's core."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

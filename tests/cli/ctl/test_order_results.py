@@ -1,7 +1,5 @@
 """``--wait`` says "done" only if the order was carried out for all keys, whatever happens to PD and the region."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

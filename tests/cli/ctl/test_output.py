@@ -1,7 +1,5 @@
 """What answers look like: for people, for programs, as JSON; and failures."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

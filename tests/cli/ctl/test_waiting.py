@@ -1,7 +1,5 @@
 """Waiting for a drain: when it is over, when it fails, and what is told meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

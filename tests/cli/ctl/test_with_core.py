@@ -1,7 +1,5 @@
 """``flaredb ctl`` against the placement core itself, over a model cluster that obeys its orders."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

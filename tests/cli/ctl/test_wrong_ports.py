@@ -1,7 +1,5 @@
 """What is said where something else than PD listens, and that options may stand before the command."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """``flaredb disk`` on the directory of a store that does not run."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

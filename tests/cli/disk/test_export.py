@@ -1,7 +1,5 @@
 """``flaredb disk export`` gives what was committed, and names what one directory cannot decide."""
 
-from __future__ import annotations
-
 import json
 import math
 

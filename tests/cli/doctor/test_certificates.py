@@ -1,7 +1,5 @@
 """What the doctor says of certificates."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Stores that are fully busy beside idle cores."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The doctor on this machine, with and without a PD."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

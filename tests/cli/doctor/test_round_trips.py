@@ -1,7 +1,5 @@
 """What the doctor makes of the round trips in the stores' metrics."""
 
-from __future__ import annotations
-
 from flaredb.cli.doctor.findings import Finding, Severity
 from flaredb.cli.doctor.round_trips import judge_round_trips
 from flaredb.server.observe.prometheus import render_metrics

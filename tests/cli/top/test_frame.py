@@ -1,7 +1,5 @@
 """The picture: what is on it, and what goes where there is no room."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Keys as terminals tell them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.cli.top.keys import keys_in

@@ -1,7 +1,5 @@
 """The table of causes, and the waits that it gives."""
 
-from __future__ import annotations
-
 from flaredb.client.core.backoff import RULES, wait_ms
 from flaredb.model.outcomes import Cause
 

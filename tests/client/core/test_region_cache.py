@@ -1,7 +1,5 @@
 """The region cache: what it finds, what replaces what, and its invariants under any order of lessons."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

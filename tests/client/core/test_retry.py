@@ -1,7 +1,5 @@
 """What a call does after each kind of trouble, as a table; and the errors that end it."""
 
-from __future__ import annotations
-
 import builtins
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """One suite, four clients: synchronous and asyncio, in memory and against a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

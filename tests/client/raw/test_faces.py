@@ -1,7 +1,5 @@
 """The two faces: same names, same signatures; where they work, and what ends them."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import inspect

@@ -1,7 +1,5 @@
 """Both faces at work while regions split, replicas move and a leader dies: no error reaches the user."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """More watches than a connection has streams, or than a store lets wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Watches on a real cluster: nothing is missing and nothing comes twice, whatever happens to regions and stores."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

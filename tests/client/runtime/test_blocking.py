@@ -1,7 +1,5 @@
 """The synchronous client never waits for a thread that cannot answer: at the end of a process, or after interrupts."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """A client that was used before a fork works in both processes, and the child leaves the parent's business alone."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

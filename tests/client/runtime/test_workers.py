@@ -1,7 +1,5 @@
 """Real servers of workers, with an application that has used its client at import."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

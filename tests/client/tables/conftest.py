@@ -1,7 +1,5 @@
 """A database in memory."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.testing import MemoryDatabase

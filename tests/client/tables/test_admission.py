@@ -1,7 +1,5 @@
 """A write that would break a table's declaration, or stop the running release, is refused and changes nothing."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from dataclasses import make_dataclass, replace
 from datetime import datetime

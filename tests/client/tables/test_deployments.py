@@ -1,7 +1,5 @@
 """Programs of three versions use one table: each call is right, or is refused and does nothing."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from contextlib import contextmanager, suppress

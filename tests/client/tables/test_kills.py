@@ -1,7 +1,5 @@
 """Indexes are built and rows rewritten on real processes, while builders, writers and a store are killed."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from contextlib import ExitStack

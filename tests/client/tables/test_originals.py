@@ -1,7 +1,5 @@
 """A build keeps the originals of the rows that it upgrades, so that it prevents no rollback."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from dataclasses import replace

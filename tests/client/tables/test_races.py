@@ -1,7 +1,5 @@
 """A build locks no rows, and a table is emptied by ranges. Writers in between leave every index right."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, suppress
 from dataclasses import make_dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """A table that spans regions, on real processes: its writers lease the definition, and other programs change it."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A release can be tried, taken back, and corrected."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tables keep rows and index entries together, and answer queries by them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from dataclasses import replace

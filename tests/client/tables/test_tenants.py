@@ -1,7 +1,5 @@
 """A version is checked in all tenants, released to them one by one, and taken back."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import make_dataclass, replace

@@ -1,7 +1,5 @@
 """Type checkers know the records of a table."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Each kind of write to one row, by a program that declares no index. The last release can run them too."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache

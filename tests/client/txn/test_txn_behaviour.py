@@ -1,7 +1,5 @@
 """One suite for transactions with snapshot isolation: synchronous and asyncio, in memory and on a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A store's part of a backup's moment: what it asks its core, in which order, and when it refuses."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How errors of the store core reach administrators' tools."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The order in which requests reach the store, in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

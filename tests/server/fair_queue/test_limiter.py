@@ -1,7 +1,5 @@
 """The rates that limited clients get, in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

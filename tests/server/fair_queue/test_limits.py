@@ -1,7 +1,5 @@
 """The operator sees and limits the clients of a real cluster."""
 
-from __future__ import annotations
-
 import json
 import time
 from concurrent.futures import ThreadPoolExecutor

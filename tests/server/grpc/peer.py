@@ -1,7 +1,5 @@
 """A scripted client of a pure connection: frames are written by hand, answers are read by hpack's own decoder."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

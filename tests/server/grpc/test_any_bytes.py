@@ -1,7 +1,5 @@
 """Whatever bytes come, in whatever pieces: no exception, and valid conversations mean the same however they are cut."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any

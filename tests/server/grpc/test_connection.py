@@ -1,7 +1,5 @@
 """The pure connection: calls, headers, messages, ends, what a client may not send."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

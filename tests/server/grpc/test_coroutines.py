@@ -1,7 +1,5 @@
 """Handlers written as coroutines, called by the gRPC library's client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Flow control in both directions: answers wait for windows, windows are given back, everything is bounded."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The server on real sockets: who says nothing, who reads nothing, ends, errors of our own, time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """What gRPC's libraries do at full speed meets no guard; gzip; texts for unknown methods."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 

@@ -1,7 +1,5 @@
 """BatchCommands: frames in, frames out, every id answered once, memory bounded by what the client reads."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the KV service and the client of PD count, over real channels: each series that /metrics shows is fed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from types import SimpleNamespace

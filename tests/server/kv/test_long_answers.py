@@ -1,7 +1,5 @@
 """Long answers are encoded in several rounds of the event loop, and say the same."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

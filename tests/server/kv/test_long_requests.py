@@ -1,7 +1,5 @@
 """Writes of very many rows are read one after the other, and not at all if the store would refuse them."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Requests that name a region by its rounded id."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import grpc

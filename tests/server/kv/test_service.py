@@ -1,7 +1,5 @@
 """Unary calls of the KV service over a real gRPC channel: semantics, refusals, errors, old clients, bad input."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """SplitRegion on the wire: raw and encoded keys, results, region errors, requests that are wrong in themselves."""
 
-from __future__ import annotations
-
 import grpc
 
 from flaredb.model.commands import Split

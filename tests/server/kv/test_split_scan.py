@@ -1,7 +1,5 @@
 """Scans by clients that never learn of splits: they must get the rows that their region had before."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The log: how lines look, which are written, and that writing them never holds anybody up."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

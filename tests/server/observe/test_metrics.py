@@ -1,7 +1,5 @@
 """Counters and their text, read back with the official parser."""
 
-from __future__ import annotations
-
 import os
 import time
 

@@ -1,7 +1,5 @@
 """Keys and values of users in the log."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Slow requests, and where their time went."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Which form of region bounds a client of PD gets."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

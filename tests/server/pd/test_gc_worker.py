@@ -1,7 +1,5 @@
 """PD's rounds of garbage collection: older transactions first, then the GC safe point."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """PD made anew from what a running store knows."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from random import Random

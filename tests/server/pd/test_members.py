@@ -1,7 +1,5 @@
 """Several members of PD on real ports: whom they name, and what a follower passes on."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """Which calls to PD each right allows."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from flaredb.server.grpc.coroutines import Coroutines

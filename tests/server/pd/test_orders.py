@@ -1,7 +1,5 @@
 """PD's HTTP calls by which people look and give orders: what each asks of the core, and the shape of its answer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

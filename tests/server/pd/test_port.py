@@ -1,7 +1,5 @@
 """PD's one port: gRPC, HTTP/1.1, and whatever else comes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """Splits, scatters, operators and orders at PD's address: what the core is asked, and what clients and stores get."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

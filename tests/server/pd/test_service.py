@@ -1,7 +1,5 @@
 """PD over a real channel: headers, cluster id, streams, held calls, refusals, and a restart."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Compression must not make a snapshot slower than its link."""
 
-from __future__ import annotations
-
 from itertools import cycle
 
 import pytest

@@ -1,7 +1,5 @@
 """A peer address tells which store listens there, and refuses a second process that runs as the same store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

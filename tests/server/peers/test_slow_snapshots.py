@@ -1,7 +1,5 @@
 """A transfer ends when it stalls or is no longer needed, and not because it is slow."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from random import Random

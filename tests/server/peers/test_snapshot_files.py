@@ -1,7 +1,5 @@
 """Files of received snapshots: what a kill leaves, what a sweep removes, and damage that is noticed."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -1,7 +1,5 @@
 """Transfers that break, over real sockets and files."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from random import Random

@@ -1,7 +1,5 @@
 """Snapshots between stores over real sockets: whole or not at all, bounded, and always one answer to the core."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import multiprocessing

@@ -1,7 +1,5 @@
 """A real cluster with TLS, and its clients by name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

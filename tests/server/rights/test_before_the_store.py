@@ -1,7 +1,5 @@
 """The service, the guard and the gate together, before a toy store."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """FlareDB's client inside a grant and at its edges, and the commands of operators."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context

@@ -1,7 +1,5 @@
 """The client's contract tests once more: with TLS, as a client that may use only the prefix of its view."""
 
-from __future__ import annotations
-
 import pytest
 
 import flaredb

@@ -1,7 +1,5 @@
 """Every method and page has a rule, and obeys it. A new one fails here until it is listed."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import get_args

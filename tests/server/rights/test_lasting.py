@@ -1,7 +1,5 @@
 """Rights through restarts, PD's absence and recovery, new stores, and beside the release before."""
 
-from __future__ import annotations
-
 import shutil
 from functools import partial
 

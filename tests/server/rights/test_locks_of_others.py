@@ -1,7 +1,5 @@
 """What a client sees of transactions that reach beyond its grant, and that it cannot end them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.limits import KEY_SIZE_BYTES_MAX

@@ -1,7 +1,5 @@
 """Prefixes as ranges, and scans at their edges."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Rights while PD and stores run different releases."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.local.waiting import wait_until

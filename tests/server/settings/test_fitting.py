@@ -1,7 +1,5 @@
 """Defaults that follow the machine: the memory budget and its shares, and regions that grow."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

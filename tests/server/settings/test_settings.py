@@ -1,7 +1,5 @@
 """Configuration: what loads, what is refused and with which words."""
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """What a store measures of its thread and of its machine, from files like the kernel's."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Only a store's own files make way for the new store."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """A store that is told to stop: leaders first, for a bounded time, and at once when told again."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """A store is what its data directory says: it starts without PD, moves to other addresses, and no copy of it serves."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from functools import partial

@@ -1,7 +1,5 @@
 """When a loop stays awake: after work for a single caller whose next word comes soon, on a core that nobody wants."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The loop around the store core: batches, timers, answers, and stopping for good."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """When a store is sure that its disk has lost writes."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.server.store.lost_writes import SURE_S, LostWrites
 

@@ -1,7 +1,5 @@
 """Two whole stores in this process: PD orders a replica, a snapshot carries it over, the leader moves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """A whole store in this process, on RocksDB and real ports, with a PD whose answers the test decides."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

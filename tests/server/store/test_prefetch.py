@@ -1,7 +1,5 @@
 """While reads go to the disk, threads look keys up first, and the store gets every request once."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

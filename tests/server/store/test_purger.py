@@ -1,7 +1,5 @@
 """Purges run beside the loop, and their end or their error comes back to it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """The space of deleted rows comes back, and files that are alive are left alone."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The sums of replicas that stores ask each other for."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Server processes as they start: obeying the log settings, and refusing a data directory that is damaged."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

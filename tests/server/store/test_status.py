@@ -1,7 +1,5 @@
 """The status address: every page, every refusal, and bytes that are no HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """What short runs leave in an engine is compacted, and files that are alive are left alone."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Rows that expire: what reads show, what every replica decides, and when the rows leave the disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Rows of a watched region are deleted soon after they expire, however many others stay."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.watch import Watch

@@ -1,7 +1,5 @@
 """Regions that sleep, and everything that wakes them. The rules are sleep.py's."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any

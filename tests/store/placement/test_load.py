@@ -1,7 +1,5 @@
 """What a store reports of its load: the regions' shares, and the keys that divide their requests."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

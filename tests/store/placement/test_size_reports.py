@@ -1,7 +1,5 @@
 """PD hears of a large change in a region's size before the next regular heartbeat."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.limits import MIB

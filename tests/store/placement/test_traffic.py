@@ -1,7 +1,5 @@
 """What a store says that clients read and wrote: on the leader, once, over reports to PD."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.commands import BatchGet, Command, Get, Scan

@@ -1,7 +1,5 @@
 """Merges of two regions: what they keep, what happens to requests meanwhile, and to stores that miss a part of it."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Transactions in regions that begin at raw keys, and raw keys that begin like encoded ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.commands import Request, TxnDelete, TxnRead

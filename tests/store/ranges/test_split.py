@@ -1,7 +1,5 @@
 """Splits of the store core: exact effects, races, crashes between any two steps, and ranges that always tile."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

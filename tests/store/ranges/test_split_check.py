@@ -1,7 +1,5 @@
 """Where a region is cut: by size, by keys, never at a border or inside a key, and only once it has grown."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Splits by size, by order and by load keep tenants, tables and leading fields together."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from random import Random

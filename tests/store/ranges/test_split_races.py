@@ -1,7 +1,5 @@
 """Races around a split: what was sent, asked or begun before it and arrives, applies or ends after it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Known mistakes in reading by lease, put back one at a time. Each is a context manager that breaks one guard."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Clocks further apart than leases allow are noticed, and no lease is trusted then; nothing else is taken for it."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Reads by lease: what a valid lease saves, and every way in which it must end before another leader can be elected."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

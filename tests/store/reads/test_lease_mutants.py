@@ -1,7 +1,5 @@
 """The tests of leases can see: each known mistake, put back, makes the test fail that is named here."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

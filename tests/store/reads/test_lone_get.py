@@ -1,7 +1,5 @@
 """A store that answers lone gets between steps answers and remembers the same as a twin that takes a step for each."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from types import SimpleNamespace

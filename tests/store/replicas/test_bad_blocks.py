@@ -1,7 +1,5 @@
 """A bad block fails what needs it, and nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.engine.base import BadBlock

@@ -1,7 +1,5 @@
 """Comparing the replicas of a region at one log entry, and rebuilding one that differs."""
 
-from __future__ import annotations
-
 from flaredb.model.errors import ChangeRefused, NotLeader
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.store.replicas.comparison import StartComparison, differing_stores

@@ -1,7 +1,5 @@
 """A replica whose rows cannot be read is not sound, for as long as it has these rows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.store.messages import RowsChecked

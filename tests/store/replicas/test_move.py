@@ -1,7 +1,5 @@
 """Regions move between stores: learners, snapshots, promotion, removal, tombstones."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

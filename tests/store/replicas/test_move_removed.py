@@ -1,7 +1,5 @@
 """Replicas that were removed and do not know it, and old messages for them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.ids import PeerId, StoreId

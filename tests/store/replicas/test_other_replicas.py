@@ -1,7 +1,5 @@
 """A damaged store relies on what the other stores say, because a new leader of PD may know little."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

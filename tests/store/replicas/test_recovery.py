@@ -1,7 +1,5 @@
 """Regions that have lost their majority, brought back by an administrator's order."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What is done about regions that have lost their majority."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.ids import StoreId

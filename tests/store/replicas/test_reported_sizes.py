@@ -1,7 +1,5 @@
 """PD hears of the new size of a region soon after rows were deleted, also if the region hibernates by then."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.commands import DELETE, DELETE_RANGE, PUT, Write

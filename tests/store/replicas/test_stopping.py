@@ -1,7 +1,5 @@
 """Stores that stop together, as those of one machine do, hand their leaders to the stores that stay."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.orders import TransferLeader

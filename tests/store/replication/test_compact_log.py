@@ -1,7 +1,5 @@
 """Logs are compacted by their size too, and then come to rest."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.engine.base import CF_RAFT

@@ -1,7 +1,5 @@
 """A region's log is readable at every moment, whatever of it is cached."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.engine.base import CF_RAFT

@@ -1,7 +1,5 @@
 """The shortcut for steady regions keeps the order of syncs, and refuses nothing less."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.raft import EntryType, MessageType

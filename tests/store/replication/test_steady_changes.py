@@ -1,7 +1,5 @@
 """Entries that took the shortcut meet a change of leader or of range."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.orders import MergeInto, TransferLeader

@@ -3,8 +3,6 @@
 See docs/design/cores.md#fast-paths.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from copy import deepcopy
 from random import Random

@@ -1,7 +1,5 @@
 """No write waits for a replica that installs a snapshot, or for a handover that went wrong."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.engine.base import Pressure

@@ -1,7 +1,5 @@
 """Snapshots between stores: built, installed over crashes, and kept clear of other regions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One snapshot fills a replica, whatever happens to its region while it travels."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Rows of a snapshot as chunks: all of them, in order, and never much of them in memory at once."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

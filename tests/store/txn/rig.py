@@ -1,7 +1,5 @@
 """Transactions on the cluster of tests/store/harness.py: what a client would send, without the client."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.commands import TxnRead, TxnWrite

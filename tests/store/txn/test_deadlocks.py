@@ -1,7 +1,5 @@
 """Deadlocks over several stores, found by the store that leads the first region."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.cluster import RegionRoute

@@ -1,7 +1,5 @@
 """Commands of transactions in a store: latches, decisions, answers, and what becomes of them when leaders change."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.commands import TxnDelete, TxnRead

@@ -1,7 +1,5 @@
 """A store lets values expire, and asks PD what has expired for reads that have no timestamp."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.commands import TxnRead

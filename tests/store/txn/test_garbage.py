@@ -1,7 +1,5 @@
 """Old versions go once PD's safe point has passed them, and no read misses one without an error."""
 
-from __future__ import annotations
-
 from flaredb.model.keys import CHANGES_PREFIX, EXPIRIES_PREFIX
 from flaredb.store.messages import SafePointRaised
 from flaredb.store.txn import garbage

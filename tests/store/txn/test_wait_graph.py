@@ -1,7 +1,5 @@
 """Cycles of transactions that wait for each other."""
 
-from __future__ import annotations
-
 from random import Random
 
 from flaredb.store.txn.wait_graph import EDGE_MS, WaitGraph

@@ -1,7 +1,5 @@
 """Requests wait in the store for a lock that is about to go, and commits that only clean up ride with other entries."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

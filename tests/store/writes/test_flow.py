@@ -1,7 +1,5 @@
 """What waits in a store is bounded, and whoever is refused is told when to ask again: slow engine, disk, follower."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What stores refuse on full disks, and what they do not."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.engine.base import CF_RAFT

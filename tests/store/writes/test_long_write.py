@@ -1,7 +1,5 @@
 """A write of very many rows: applied over several steps, seen by others meanwhile, and whole after every crash."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """Changes of one value are decided in the order of the log, alike on every replica."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.commands import MODIFY, PUT, GetTtl, Write

@@ -1,7 +1,5 @@
 """Writes that may be proposed in one term only."""
 
-from __future__ import annotations
-
 from flaredb.model.errors import NotLeader, StaleCommand
 from flaredb.model.orders import TransferLeader
 from tests.store.harness import Cluster, put, region

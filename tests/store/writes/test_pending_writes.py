@@ -1,7 +1,5 @@
 """What compare-and-swap sees of a batch that is not written yet, against a plain dict; and that ranges cost little."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -2,8 +2,6 @@
 them when the region or its leader changes meanwhile.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.model.commands import Command, Split

@@ -1,7 +1,5 @@
 """Holding the writes of a store, so that a backup is of one moment."""
 
-from __future__ import annotations
-
 from flaredb.store.writes.pause import PAUSE_MS_MAX, CheckPause, PauseState, PauseWrites, ResumeWrites
 from tests.store.harness import Cluster, put, region
 from tests.store.replicas.test_recovery import ask

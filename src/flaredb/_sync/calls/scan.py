@@ -1,7 +1,5 @@
 """Generated from client/calls/aio_scan.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

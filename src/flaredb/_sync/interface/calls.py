@@ -1,7 +1,5 @@
 """Generated from client/interface/aio_calls.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb._sync.calls.data import SyncWrites

@@ -1,7 +1,5 @@
 """Generated from client/interface/aio_clients.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

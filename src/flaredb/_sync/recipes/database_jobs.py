@@ -1,7 +1,5 @@
 """Generated from recipes/aio/database_jobs.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import secrets

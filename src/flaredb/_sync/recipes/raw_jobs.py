@@ -1,7 +1,5 @@
 """Generated from recipes/aio/raw_jobs.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Generated from recipes/aio/tries_limit.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from flaredb import Transaction
 from flaredb.client.interface import BegunWork
 from flaredb.client.interface.plans import repeatable

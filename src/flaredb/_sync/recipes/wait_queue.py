@@ -1,7 +1,5 @@
 """Generated from recipes/aio/wait_queue.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable

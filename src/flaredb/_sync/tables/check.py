@@ -1,7 +1,5 @@
 """Generated from client/tables/aio_check.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Generated from client/tables/aio_jobs.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Generated from client/tables/aio_loading.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import closing
 from typing import Any, Generic, TypeVar

@@ -1,7 +1,5 @@
 """Generated from client/tables/aio_names.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

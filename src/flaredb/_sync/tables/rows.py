@@ -1,7 +1,5 @@
 """Generated from client/tables/aio_rows.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Any, Generic, TypeVar

@@ -1,7 +1,5 @@
 """Generated from client/tables/aio_trial.py by scripts/gen_sync_calls.py: change that file instead."""
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter, defaultdict
 from collections.abc import Container

@@ -1,7 +1,5 @@
 """``flaredb backup abandon``."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.backup.gaps import note_restore

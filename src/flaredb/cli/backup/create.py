@@ -1,7 +1,5 @@
 """``flaredb backup create``."""
 
-from __future__ import annotations
-
 from functools import cache, partial
 
 import click

@@ -1,7 +1,5 @@
 """Reads and writes what PD knows of restores: those that are unfinished, and the version gaps that they have left."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from http import HTTPStatus

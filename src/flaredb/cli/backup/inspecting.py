@@ -1,7 +1,5 @@
 """``flaredb backup list``, ``show`` and ``verify``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Opens a backup location for writing, in the name of a cluster."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Reads a cluster's rights for its backups, and gives a cluster those of a backup."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import reduce
 from typing import Any

@@ -1,7 +1,5 @@
 """What the commands of ``flaredb backup`` share."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading

@@ -1,7 +1,5 @@
 """``flaredb bench``."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Latencies in bounded memory: buckets that are at most 1 % wide."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

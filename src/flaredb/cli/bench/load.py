@@ -1,7 +1,5 @@
 """The load: kinds of calls, keys, values and schedule, and the results. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from random import Random

@@ -1,7 +1,5 @@
 """The report of a benchmark: a table, a sentence on how it was measured, JSON. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs a load through the asyncio client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from time import perf_counter

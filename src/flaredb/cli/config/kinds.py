@@ -1,7 +1,5 @@
 """Finds out whether a configuration file is for a store or for PD."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """``flaredb config show``: every setting, its value in force, and where it comes from."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

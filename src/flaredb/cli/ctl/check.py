@@ -1,7 +1,5 @@
 """``flaredb ctl check``: verifies all files and compares all replicas now."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, NamedTuple
 

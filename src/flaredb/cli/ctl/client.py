@@ -1,7 +1,5 @@
 """``flaredb ctl client``: who uses the stores, and limits for them."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any
 

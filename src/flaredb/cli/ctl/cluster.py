@@ -1,7 +1,5 @@
 """``flaredb ctl cluster``, ``health``, ``ping`` and ``ready``."""
 
-from __future__ import annotations
-
 import time
 from http.client import HTTPException
 

@@ -1,7 +1,5 @@
 """``flaredb ctl config``: Show and change the settings of a running PD."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """``flaredb ctl hold``: what keeps garbage collection or the continuous backup behind."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.grammar import CommonGroup, Session, pass_session

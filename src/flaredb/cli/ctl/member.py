@@ -1,7 +1,5 @@
 """``flaredb ctl member``: PD's members, who joins and leaves, and which of them leads."""
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 import click

@@ -1,7 +1,5 @@
 """``flaredb ctl operator``: shows PD's operators, the changes of regions, and adds or removes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

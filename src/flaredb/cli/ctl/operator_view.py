@@ -1,7 +1,5 @@
 """Shows PD's operator objects as tables and as names and values."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

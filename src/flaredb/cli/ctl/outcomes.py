@@ -1,7 +1,5 @@
 """Tells the user of a command that failed after an order to PD how to find out what became of that order."""
 
-from __future__ import annotations
-
 from flaredb.model.errors import FlareDBError
 from flaredb.model.pd_errors import OUTCOME_UNKNOWN
 from flaredb.status.pd_http import PdRefused, PdUnreachable

@@ -1,7 +1,5 @@
 """``flaredb ctl pd``: a copy of what only PD knows."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

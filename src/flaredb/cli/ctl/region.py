@@ -1,7 +1,5 @@
 """``flaredb ctl region``: shows regions, their places and their states, and splits them."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.ctl.operator import split_region

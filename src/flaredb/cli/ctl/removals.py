@@ -1,7 +1,5 @@
 """Lets the operator confirm the removal of a store or of a member of PD, if it costs redundancy."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -1,7 +1,5 @@
 """``flaredb ctl rights``: which clients may read and write which keys."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

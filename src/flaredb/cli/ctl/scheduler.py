@@ -1,7 +1,5 @@
 """``flaredb ctl scheduler``: shows, adds, removes and pauses PD's schedulers."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli import completion

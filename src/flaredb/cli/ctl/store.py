@@ -1,7 +1,5 @@
 """``flaredb ctl store``: shows stores and their states, removes them, and sets their labels, weights and limits."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """``flaredb ctl unsafe``: gives up stores that are lost for good, and brings back the regions that need them."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """``flaredb ctl why``: a sentence or two on why something is or is not happening. Not in stock PD."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.grammar import ID, CommonGroup, Session, data_option, pass_session

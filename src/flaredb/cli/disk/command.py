@@ -1,7 +1,5 @@
 """``flaredb disk``: the group of its commands. Each is imported only when it is called."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.lazy import LazyCommands

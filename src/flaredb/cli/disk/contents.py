@@ -1,7 +1,5 @@
 """The users' data in a stopped store, and the key ranges in which it cannot be trusted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple, cast
 

@@ -1,7 +1,5 @@
 """Opens the data directory of a stopped store."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``flaredb disk export``: the data of one stopped store, and what its directory cannot decide."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

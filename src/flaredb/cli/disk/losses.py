@@ -1,7 +1,5 @@
 """What is left of a database directory, and what may be lost. Its store had the only replica of every region."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.cli.disk.contents import DATABASE, Contents, Loss, losses_of_region

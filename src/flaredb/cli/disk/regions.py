@@ -1,7 +1,5 @@
 """``flaredb disk regions`` and ``tombstone``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """``flaredb disk get`` and ``scan``: rows as one stopped store had them."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """``flaredb disk salvage``: copies what is readable of a database directory into a new one (docs/design/disks.md)."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import tempfile

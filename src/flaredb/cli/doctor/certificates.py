@@ -1,7 +1,5 @@
 """Looks at certificates: those in files, and those that the processes of the cluster show."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Runs all checks of ``flaredb doctor``, in order."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

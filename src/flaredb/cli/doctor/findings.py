@@ -1,7 +1,5 @@
 """Findings of ``flaredb doctor``, each with advice."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 

@@ -1,7 +1,5 @@
 """Judges ports and addresses. Pure: observations in, findings out."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto

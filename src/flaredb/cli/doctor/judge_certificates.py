@@ -1,7 +1,5 @@
 """Judges certificates: what expires, which hosts are missing, whose clock is wrong. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime, timedelta
 

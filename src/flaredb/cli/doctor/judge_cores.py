@@ -1,7 +1,5 @@
 """Finds stores that have no CPU time left, on machines that have. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from flaredb.cli.doctor.findings import Finding, ok, warning

@@ -1,7 +1,5 @@
 """Judges the machine: clock, disk, limits and packages. Pure."""
 
-from __future__ import annotations
-
 import errno
 import statistics
 from collections.abc import Mapping, Sequence

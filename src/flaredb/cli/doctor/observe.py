@@ -1,7 +1,5 @@
 """Measures this machine and its network. Nothing here has a lasting effect."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

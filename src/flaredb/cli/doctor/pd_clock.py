@@ -1,7 +1,5 @@
 """Reads PD's timestamps, to compare them with our clock."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Sequence

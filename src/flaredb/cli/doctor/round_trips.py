@@ -1,7 +1,5 @@
 """Judges the round trips that the stores measure between each other. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from flaredb.cli.doctor.findings import Finding, ok, warning

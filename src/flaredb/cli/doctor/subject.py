@@ -1,7 +1,5 @@
 """The addresses and data directory of the process that a configuration file is for."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal

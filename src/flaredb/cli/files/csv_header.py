@@ -1,7 +1,5 @@
 """Finds the delimiter and the columns of a csv file. The first row is the header, and what is ambiguous is refused."""
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -4,8 +4,6 @@ Exports of 0.1 and 0.2 wrote pairs that look like those as they are, such as the
 export is sorted, so in a sorted file such a row is data. They also wrote carriage returns without quotes.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Callable, Generator, Iterator

@@ -1,7 +1,5 @@
 """Reads and writes JSON without losing digits of numbers, or one of two fields with the same name."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """What an import says about a file: flaws and doubts, which stop it, and notes, which do not."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from flaredb.model.errors import FlareDBError

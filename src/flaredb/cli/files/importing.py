@@ -1,7 +1,5 @@
 """Runs the pipeline of client/tables/pipeline.py for a command, and reports its progress, flaws and result."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import os

@@ -1,7 +1,5 @@
 """Reads JSON Lines, or one JSON array of objects, in bounded memory."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

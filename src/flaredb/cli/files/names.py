@@ -1,7 +1,5 @@
 """The columns that files reserve, how headings are matched, and the escape for cells that would be misread."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """What the sources of csv and JSON share: their options, and the one call that makes text of bytes."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

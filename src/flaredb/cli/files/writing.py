@@ -1,7 +1,5 @@
 """The writer of both imports. It always knows a line up to which every pair is written, from which --skip goes on."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

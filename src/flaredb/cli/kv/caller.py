@@ -1,7 +1,5 @@
 """The interface through which data commands use a client: a new one for each command, or that of the shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Protocol
 

@@ -1,7 +1,5 @@
 """``flaredb kv``: the group of its commands. Each is imported only when it is called."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.grammar import LazyGroup, data_option

@@ -1,7 +1,5 @@
 """``flaredb kv export``: writes the pairs of a range to a file, which gets its name only when it is complete."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """Stops a command before it changes other data than its user has probably meant."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Shows the progress of long commands on standard error: a bar on a terminal, otherwise a line at intervals."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

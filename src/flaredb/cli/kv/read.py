@@ -1,7 +1,5 @@
 """``flaredb kv get``, ``scan``, ``count`` and ``size``."""
 
-from __future__ import annotations
-
 import sys
 
 import click

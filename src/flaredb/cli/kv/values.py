@@ -1,7 +1,5 @@
 """``flaredb kv ttl``, ``expire``, ``persist`` and ``increment``."""
 
-from __future__ import annotations
-
 import math
 import re
 

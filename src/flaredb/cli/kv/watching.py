@@ -1,7 +1,5 @@
 """``flaredb kv watch``."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """``flaredb kv put``, ``delete`` and ``cas``."""
 
-from __future__ import annotations
-
 import sys
 
 import click

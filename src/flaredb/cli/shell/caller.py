@@ -1,7 +1,5 @@
 """The shell's client. Its event loop runs in a separate thread, so connections stay alive while the shell waits."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Coroutine

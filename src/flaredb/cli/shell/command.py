@@ -1,7 +1,5 @@
 """``flaredb shell``: the command's options."""
 
-from __future__ import annotations
-
 import sys
 
 import click

@@ -1,7 +1,5 @@
 """The first lines of a shell, which name the cluster and the data."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from flaredb import __version__

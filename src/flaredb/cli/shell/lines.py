@@ -1,7 +1,5 @@
 """Runs single lines of a shell. Each behaves as if it were a command of its own, with an exit status."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The interactive shell: prompt, history, completion, and the duration of each command."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterable

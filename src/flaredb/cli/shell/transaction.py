@@ -1,7 +1,5 @@
 """The shell's commands ``begin``, ``commit`` and ``rollback``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

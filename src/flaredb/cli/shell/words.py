@@ -1,7 +1,5 @@
 """Splits lines of the shell into words. A bytes literal stays one word with its quotes; other quotes are removed."""
 
-from __future__ import annotations
-
 import re
 
 from flaredb.model.keys import LITERAL_KEY, format_key, is_tuple_key

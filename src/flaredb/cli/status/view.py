@@ -1,7 +1,5 @@
 """The verdict as text, as rows and as JSON."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from flaredb.cli.output import ADDRESS_LEGIBLE, Column, Facts, Table

@@ -1,7 +1,5 @@
 """Completes the rows that were written before their class had all its fields, as a program would read them."""
 
-from __future__ import annotations
-
 from msgspec import UNSET
 
 from flaredb.client.tables.fields import folded

@@ -1,7 +1,5 @@
 """``flaredb table list``, ``show``, ``rollback`` and ``check``. The last is also ``flaredb kv check-table``."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import asdict
 from operator import attrgetter

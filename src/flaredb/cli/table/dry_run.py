@@ -1,7 +1,5 @@
 """Runs the transactions of an import without committing them, so that a dry run fails where the import would."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any

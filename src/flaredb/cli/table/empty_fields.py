@@ -1,7 +1,5 @@
 """Gives a type to the fields that an import has created from columns without values, in a table without a class."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any

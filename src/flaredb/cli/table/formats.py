@@ -1,7 +1,5 @@
 """The file formats of ``table import`` and ``table export``."""
 
-from __future__ import annotations
-
 import click
 
 from flaredb.cli.kv.formats import FORMATS

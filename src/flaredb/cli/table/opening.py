@@ -1,7 +1,5 @@
 """What all commands of ``flaredb table`` share: their options, and finding the table."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from shlex import quote

@@ -1,7 +1,5 @@
 """Writes the rows of a table to a Parquet file, one row group at a time."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import datetime
 from typing import Any, BinaryIO

@@ -1,7 +1,5 @@
 """``flaredb table get`` and ``scan``."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import AsyncIterator, Sequence

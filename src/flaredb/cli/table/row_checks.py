@@ -1,7 +1,5 @@
 """Checks rows against the times that a table has, and collects what only the application's class could verify."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """``flaredb table put``, ``delete`` and ``drop``."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads single keys from a terminal, without Enter."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -1,7 +1,5 @@
 """The parts of the tour that use ``flaredb.open``: transactions, a watch, and values with a ttl."""
 
-from __future__ import annotations
-
 import contextlib
 
 import flaredb

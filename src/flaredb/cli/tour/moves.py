@@ -1,7 +1,5 @@
 """The part of the tour that moves regions: it adds a store, removes another, and verifies that the data is the same."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from dataclasses import dataclass

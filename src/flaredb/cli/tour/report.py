@@ -1,7 +1,5 @@
 """Prints the tour: numbered parts with their durations, and progress bars on a terminal."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Sequence

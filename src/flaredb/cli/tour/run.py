@@ -1,7 +1,5 @@
 """The parts of the tour, in order. Those that move regions are in moves.py, those on a database in database.py."""
 
-from __future__ import annotations
-
 import sys
 import time
 import unicodedata

@@ -1,7 +1,5 @@
 """The state that the parts of the tour share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from flaredb import Client

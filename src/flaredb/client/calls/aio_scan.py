@@ -1,7 +1,5 @@
 """The asyncio scan iterator."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 

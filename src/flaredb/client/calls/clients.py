@@ -1,7 +1,5 @@
 """Finds the client behind an object that has calls."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

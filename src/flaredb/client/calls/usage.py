@@ -1,7 +1,5 @@
 """Refuses arguments that would make a call use other data than its author has meant."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from functools import wraps
 from inspect import iscoroutinefunction, markcoroutinefunction

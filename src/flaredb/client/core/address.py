@@ -1,7 +1,5 @@
 """Reads the cluster's address: a URL, host:port, several separated by commas, or a list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ A region error says that the request was not applied, so writes are retried as f
 UNDETERMINED_RESULT and after a lost response a write may have been applied (wire facts 3.5).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

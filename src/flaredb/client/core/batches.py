@@ -1,7 +1,5 @@
 """Calls on many keys: split by region and size, sent in parallel, and split again where a region has changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any

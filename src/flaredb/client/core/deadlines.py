@@ -4,8 +4,6 @@ The request that is under way at the deadline gets no answer, however well its s
 time, the error names what took the time before it: the size of the call, or conflicts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from flaredb.client.core.errors import ClientError, TimeoutError, UndeterminedError, shown

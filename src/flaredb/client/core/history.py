@@ -1,7 +1,5 @@
 """The failures during one call, by cause: they explain why the call took long."""
 
-from __future__ import annotations
-
 from flaredb.model.outcomes import Cause
 
 LAST_ATTEMPT_MS = 60

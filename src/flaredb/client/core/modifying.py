@@ -1,7 +1,5 @@
 """Changes of one value: in one call on FlareDB, by compare-and-swap on TiKV, which lacks them."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from flaredb.client.core.deadlines import conflicts

@@ -3,8 +3,6 @@
 See docs/design/clients.md#direct-calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from typing import Any, Self
 

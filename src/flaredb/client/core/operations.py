@@ -3,8 +3,6 @@
 The asyncio, synchronous and in-memory clients share this code and differ only in how they run the plans.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import TYPE_CHECKING, Any

@@ -3,8 +3,6 @@
 See docs/design/clients.md#scans.
 """
 
-from __future__ import annotations
-
 from flaredb.model.limits import KIB, MIB
 
 TRANSFER_MS = 1_500

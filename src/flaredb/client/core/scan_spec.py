@@ -1,7 +1,5 @@
 """The description of a scan, which every layer passes on whole: cursors, the read cache and the commit's check."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.client.core.limits import ClientOptions, check_range

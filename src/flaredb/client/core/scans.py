@@ -1,7 +1,5 @@
 """Scans in pages. Each page comes from one region; the next begins where it ended, even if regions have split."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Any, Protocol

@@ -1,7 +1,5 @@
 """Finds out whether the replica that a request waits for still leads its region."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tells new work from work that has begun. Only the first request of a call can wait (docs/internals/admission.md)."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 
 from flaredb.model.outcomes import OVERLOADED

@@ -4,8 +4,6 @@ TiKV up to 8.5 skips ``delete`` in a compare-and-swap and writes an empty value.
 crashes when it is asked for a ttl. A client checks each of these once, by a request that changes nothing.
 """
 
-from __future__ import annotations
-
 from flaredb.client.core.errors import (
     NotSupportedError,
     RequestRefusedError,

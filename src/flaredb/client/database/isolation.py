@@ -1,7 +1,5 @@
 """The isolation levels of a database's transactions."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 Isolation = Literal["serializable", "snapshot"]

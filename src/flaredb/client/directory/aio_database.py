@@ -1,7 +1,5 @@
 """The database of a directory, for asyncio. Unlike its twin, it cannot wait for the servers when it is made."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from flaredb.client.core.limits import ClientOptions, Timeout

@@ -1,7 +1,5 @@
 """Opens a directory for asyncio. Unlike its twin, it starts no servers."""
 
-from __future__ import annotations
-
 from flaredb.client.core.limits import ClientOptions
 from flaredb.client.database.aio_database import Database
 from flaredb.client.database.isolation import Isolation

@@ -1,7 +1,5 @@
 """Tells a program that the backups of its directory fail: nobody may ever run ``flaredb status`` there."""
 
-from __future__ import annotations
-
 import os
 import warnings
 from pathlib import Path

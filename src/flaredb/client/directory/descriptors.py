@@ -3,8 +3,6 @@
 Calls go to ``posix``: gevent and eventlet replace those of ``os`` by some that wait.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import operator

@@ -3,8 +3,6 @@
 All are flock(2) locks: the kernel releases them however a process ends, and a copy of the directory has none.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -1,7 +1,5 @@
 """Tells the path of a database from the address of a cluster."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

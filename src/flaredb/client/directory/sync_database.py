@@ -1,7 +1,5 @@
 """The database of a directory."""
 
-from __future__ import annotations
-
 from flaredb._sync.database.database import Database
 from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.steps import Plan

@@ -1,7 +1,5 @@
 """Opens a directory. Its servers are launched before the client is imported, so that both load side by side."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 from typing import TYPE_CHECKING

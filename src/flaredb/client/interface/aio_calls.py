@@ -1,7 +1,5 @@
 """What works on any client, database, transaction or snapshot. It loads nothing of transactions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.client.calls.aio_data import AsyncWrites

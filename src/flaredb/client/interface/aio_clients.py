@@ -1,7 +1,5 @@
 """Single calls on a database or a raw client that have no public form. Recipes are built on them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Waits of synchronous code that stay correct with signal handlers, forks and greenlets."""
 
-from __future__ import annotations
-
 import math
 import os
 import time

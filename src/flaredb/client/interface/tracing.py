@@ -1,7 +1,5 @@
 """Wrappers that turn calls into the spans of a trace. integrations/opentelemetry.py chooses the public methods."""
 
-from __future__ import annotations
-
 import sys
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator

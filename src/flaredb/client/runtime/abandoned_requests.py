@@ -4,8 +4,6 @@ A raw call that is given up sends nothing more. But what it has sent could be ov
 The same holds for a call whose thread makes other calls meanwhile, as a signal handler does.
 """
 
-from __future__ import annotations
-
 from flaredb.client.core.retry import Core
 from flaredb.client.core.txn.state.callers import OVERTAKEN, Caller
 from flaredb.client.core.txn.state.key_ranges import PendingWrites, WriteSet

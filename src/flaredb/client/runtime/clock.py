@@ -4,8 +4,6 @@ Servers do not follow what a program's tests do to ``time.time`` and ``time.mono
 So the client reads clocks that these leave alone.
 """
 
-from __future__ import annotations
-
 import time
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)

@@ -7,8 +7,6 @@ the I/O thread, where a ``__del__`` that is slow, or that calls the client, hold
 - runner.py reads ``collecting``. If the I/O thread is inside a collection all the same, a call goes to a fallback.
 """
 
-from __future__ import annotations
-
 import gc
 from collections import deque
 from functools import partial

@@ -5,8 +5,6 @@ at any other step or outcome the plan moves to the I/O thread, and goes on there
 See docs/design/clients.md#direct-calls.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from functools import partial

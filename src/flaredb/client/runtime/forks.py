@@ -1,7 +1,5 @@
 """What becomes of clients in a forked child: they start afresh, and leave all that was under way to the parent."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

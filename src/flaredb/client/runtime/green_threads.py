@@ -3,8 +3,6 @@
 Code in the hub cannot wait for another greenlet, and a patched call that would wait raises an error there.
 """
 
-from __future__ import annotations
-
 import _thread
 import select
 import sys

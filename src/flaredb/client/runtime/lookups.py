@@ -1,7 +1,5 @@
 """Region lookups at PD. Few run at a time, and one answer serves all waiting calls whose key it covers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Running plans, as the asyncio and the synchronous client wait for them."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ asyncio's own loops do not fit every program: they keep state in the kernel that
 tests freeze, and stay "the running loop" while they wait, which other greenlets would see.
 """
 
-from __future__ import annotations
-
 import _socket
 import _thread
 import asyncio

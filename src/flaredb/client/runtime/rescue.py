@@ -4,8 +4,6 @@ Time alone never ends a request before its deadline: it only decides when to ask
 (AskStore.try_ms) also ends if its store has given no sign of life for that long.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

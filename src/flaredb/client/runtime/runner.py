@@ -7,8 +7,6 @@ Finalizers can run there, and may wait for anything. New calls then go to a fall
 connections of its own, which ends when it is no longer needed. See docs/design/clients.md#threads.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

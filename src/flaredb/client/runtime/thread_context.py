@@ -3,8 +3,6 @@
 See docs/design/clients.md#threads.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from contextvars import ContextVar

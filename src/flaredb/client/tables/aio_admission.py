@@ -4,8 +4,6 @@ The definition and the indexes decide nearly every write. Rows are read only whi
 write has a kind of datetime that its field is not known to have.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any

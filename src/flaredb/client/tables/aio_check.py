@@ -1,7 +1,5 @@
 """Compares a table with its indexes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Replaces a table's definition."""
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Loads a table in batches."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Finds the rows of a query."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 

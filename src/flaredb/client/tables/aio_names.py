@@ -1,7 +1,5 @@
 """Finds the tables of a database."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ A build saves each older row with the table's version, marks it, and keeps the o
 other write removes the mark (docs/design/tables.md#row-versions).
 """
 
-from __future__ import annotations
-
 import msgspec
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Changes rows with their index entries."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Generic, TypeVar

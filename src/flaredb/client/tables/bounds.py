@@ -1,7 +1,5 @@
 """The ranges of keys that a query of a table or an index covers."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable
 from datetime import UTC, datetime

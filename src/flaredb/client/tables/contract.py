@@ -1,7 +1,5 @@
 """Where a program contradicts the stored definition of its table (docs/design/tables.md#row-versions)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """A row that lacks a field keeps the default with which the field was added, whatever a later class declares."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

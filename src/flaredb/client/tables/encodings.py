@@ -1,7 +1,5 @@
 """What the JSON of a field does not tell: how its bytes are encoded, and which members its numbers stand for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum

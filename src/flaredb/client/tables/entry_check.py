@@ -1,7 +1,5 @@
 """Makes the entries of many rows column by column, and compares the rows of a page with theirs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 from itertools import repeat

@@ -1,7 +1,5 @@
 """Finds the fields that a stored row lacks, and whose ``default_factory`` is seen to give a changing value."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from collections.abc import Callable, Iterator, Mapping

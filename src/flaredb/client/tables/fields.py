@@ -1,7 +1,5 @@
 """What a table's definition records of a class, and how it learns that from the classes of one version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache

@@ -4,8 +4,6 @@ The steps of a path are joined by dots, and lists take none. A step is the name 
 that selects one class of a union, or AGAIN.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import lru_cache
 from operator import is_

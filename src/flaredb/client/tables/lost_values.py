@@ -1,7 +1,5 @@
 """Finds stored values that a class would silently read as defaults, as after a rename without an upgrade."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Columns of indexes that lead into nested objects, such as "address.country"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple, cast

@@ -1,7 +1,5 @@
 """Turns rows that are expected to be new into a guessed write. After a wrong guess, aio_rows.py reads and decides."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

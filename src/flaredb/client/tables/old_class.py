@@ -1,7 +1,5 @@
 """``rewrite(old=)``: converts rows that have no version to tell their form, as far as their content tells it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

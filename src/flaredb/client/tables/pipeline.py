@@ -5,8 +5,6 @@
 The writer begins only when the spool has the whole source, so a flaw anywhere in the source changes nothing.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress

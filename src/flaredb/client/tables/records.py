@@ -1,7 +1,5 @@
 """Translates between rows and the records of a dataclass, a msgspec Struct or a Pydantic model."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, is_dataclass

@@ -1,7 +1,5 @@
 """The types that a class declares within a nested field or a union, which a table's definition does not record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Set
 from contextlib import suppress
 from datetime import date, time, timedelta

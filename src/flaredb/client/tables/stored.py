@@ -3,8 +3,6 @@
 Entries follow from a row's JSON and the stored definition alone, so any program can maintain and check any index.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from decimal import Decimal

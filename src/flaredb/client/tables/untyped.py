@@ -1,7 +1,5 @@
 """Tables without the application's class, for commands and the console: the stored definition stands in for it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

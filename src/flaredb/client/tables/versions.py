@@ -1,7 +1,5 @@
 """The versions of a table's class: how an earlier row, and an earlier definition, become those of this version."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from inspect import iscoroutinefunction
 from typing import Any

@@ -1,7 +1,5 @@
 """The part of a client that only transactions need, made by the first one; and what their arguments mean."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from flaredb.client.core.retry import Core

@@ -1,7 +1,5 @@
 """The first requests of calls, which an overloaded store or client lets wait (docs/internals/admission.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import Any

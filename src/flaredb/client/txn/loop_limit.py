@@ -1,7 +1,5 @@
 """Holds a client's new calls back while its calls overload its own event loop (docs/internals/admission.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The client by which a store reaches the other regions of its cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 docs/internals/admission.md has the rule, which is known as adaptive throttling.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 OFFERS_PER_ADMISSION = 2

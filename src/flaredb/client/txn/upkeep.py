@@ -1,7 +1,5 @@
 """What a cluster's upkeep needs of its transactions."""
 
-from __future__ import annotations
-
 from flaredb.client.core.txn.resolving import old_locks
 from flaredb.client.txn.aio_runner import AsyncRunner
 from flaredb.client.txn.cores import txn_core

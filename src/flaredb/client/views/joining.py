@@ -1,7 +1,5 @@
 """Finds the transaction or snapshot that a view or recipe is asked to join."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.client.interface import client_of

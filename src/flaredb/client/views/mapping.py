@@ -1,7 +1,5 @@
 """A synchronous view as a MutableMapping."""
 
-from __future__ import annotations
-
 from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
 from contextlib import suppress
 from typing import Any, TypeVar, cast

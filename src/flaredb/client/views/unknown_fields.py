@@ -4,8 +4,6 @@
 and ``new`` is the value to write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

@@ -10,8 +10,6 @@ therefore show a *fork*: a copy of this cluster has written to the same location
 files, and ``saved_ts`` is the same once the log has a base. ``earlier_ts`` is how far the logs before it can restore.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flaredb.pd.cluster.state import BACKUP_LOG_KEY, PdState

@@ -1,7 +1,5 @@
 """When PD makes backups, by the settings backup-* of [schedule]."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Settings of the placement core. Times in milliseconds."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import field
 

@@ -4,8 +4,6 @@ The clearance is durable before a store hears of it. It lasts until no region ha
 itself gives it back.
 """
 
-from __future__ import annotations
-
 from flaredb.model.cluster import StoreState
 from flaredb.model.damage import SOUND, Damage, DamageReport
 from flaredb.model.ids import StoreId

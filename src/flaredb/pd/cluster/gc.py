@@ -9,8 +9,6 @@ client decides when a round runs and how far it goes. ``wall_ms`` is the cluster
 See docs/design/mvcc.md#gc.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 
 from flaredb.model.keys import format_key

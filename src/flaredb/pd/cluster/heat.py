@@ -8,8 +8,6 @@ Bounds: RANGES_MAX ranges of MINUTES minutes and four numbers of 4 bytes, so 11.
 only, and begins anew when another member of PD leads.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 See docs/design/mvcc.md#gc.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.model.holds import BACKUP, GC, Cause, Hold, name_of_txn

@@ -4,8 +4,6 @@ Equal boot ids prove that stores share a machine. Different ones may come from b
 stores that have one name only if both kernels have run at the same time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 

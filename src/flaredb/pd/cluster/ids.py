@@ -5,8 +5,6 @@ stores report. After a start it allocates nothing until all regions have reporte
 skips a gap that is larger than the backup can be behind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

@@ -3,8 +3,6 @@
 From then on only operators change them, while PD runs. So they do not depend on the file of the member that leads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Region lookups. Each returns the best answer now, and whether a later answer may be better."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.cluster import RegionRoute

@@ -5,8 +5,6 @@ of its answer; any call may be answered by a PdError instead. An answer leaves o
 durable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import field
 from enum import IntEnum

@@ -5,8 +5,6 @@ checkers/learner.py then plans the rest anew. PD waits for these rows only where
 timestamps wait too. If it loses a move of its own, that costs the first second of the copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The operators that have ended, saved so that PD's next leader shows them too. No answer waits for these rows."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from itertools import chain, takewhile

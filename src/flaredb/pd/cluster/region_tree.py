@@ -4,8 +4,6 @@ If two reports cover the same keys, the one with the larger epoch is valid (wire
 holes for a short time: after a split, until all resulting regions have been reported.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import field

@@ -3,8 +3,6 @@
 Later backups must not claim to have those versions. See docs/design/backups.md#restores.
 """
 
-from __future__ import annotations
-
 from flaredb.model.restores import UNFINISHED, HalfRestored, Restore
 from flaredb.model.version_gaps import VersionGap
 from flaredb.pd.cluster.messages import NoteRestore, PdError, PdErrorKind, SetVersionGaps

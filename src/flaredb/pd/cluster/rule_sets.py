@@ -1,7 +1,5 @@
 """PD's copy of the rule sets (wire/rule_sets.py)."""
 
-from __future__ import annotations
-
 from flaredb.pd.cluster.messages import ChangeRuleSet, PdBusy, PdError, PdErrorKind
 from flaredb.pd.cluster.state import CONFLICTING_RULE_SETS_KEY, RULE_SETS_KEY, RULE_SETS_UNSURE_KEY, PdState
 from flaredb.wire.rule_sets import (

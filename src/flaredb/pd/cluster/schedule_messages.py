@@ -3,8 +3,6 @@
 Any call may be answered by a PdError. Sizes are in bytes and times in unix milliseconds unless a name says otherwise.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Any
 

@@ -1,7 +1,5 @@
 """[schedule] and [replication]: PD's settings that can be changed while it runs. Names and defaults are pd-server's."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from typing import Annotated, Any, Literal

@@ -5,8 +5,6 @@ acknowledged. Each process has a random token and a generation (``StoreProcess``
 higher and the former process sends no more heartbeats. A copy has an old generation, or the former process goes on.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from flaredb.model.cluster import NO_PROCESS, StoreProcess

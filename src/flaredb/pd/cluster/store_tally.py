@@ -1,7 +1,5 @@
 """Number and size of the replicas on each store, updated with every change of the region directory."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, KeysView
 from dataclasses import field

@@ -9,8 +9,6 @@ waits until its time has reached the bound. If the cluster time goes back, the o
 is saved too. See docs/design/pd.md#timestamps.
 """
 
-from __future__ import annotations
-
 from flaredb.model.clocks import TOLERANCE_MS
 from flaredb.model.timestamps import LOGICAL_BITS, MICROSECOND_BITS, NO_OFFSET, Offset
 from flaredb.pd.cluster.messages import PdError, PdErrorKind, Timestamps

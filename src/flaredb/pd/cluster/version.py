@@ -1,7 +1,5 @@
 """Versions of stores and of the cluster; they decide which stores may join (wire facts 4.2)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ remembers an absence for as long as a load. It waits no more than twice as long 
 keeps failing.
 """
 
-from __future__ import annotations
-
 from flaredb.model.cluster import StoreStats
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_loads import KEPT_MS

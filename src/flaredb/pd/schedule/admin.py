@@ -1,7 +1,5 @@
 """Operators that people add by hand. An impossible request is refused with the reason."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.model.cluster import StoreState

@@ -11,8 +11,6 @@ Every configuration on the way must have a quorum of replicas that are alive and
 through the plan and refuses it otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from flaredb.model.ids import PeerId, StoreId

@@ -1,7 +1,5 @@
 """Handlers of the calls about scheduling."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

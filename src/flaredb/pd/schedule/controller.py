@@ -8,8 +8,6 @@ A move outlasts an operator that was replaced, or whose steps no longer fit the 
 one that succeeds, times out or is cancelled by request, and when its target is lost.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, deque
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """What PD remembers of the stores' disks between their heartbeats. space.py decides by it."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import StoreId
 from flaredb.support.lazy_dataclasses import dataclass
 

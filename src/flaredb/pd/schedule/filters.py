@@ -4,8 +4,6 @@ Each filter is a function of the view and a store. It returns the reason in word
 shows these reasons.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from flaredb.model.cluster import StoreState

@@ -1,7 +1,5 @@
 """Where stores are, by their labels: how far apart, and whether in a zone that is preferred for leaders."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """Keeps leaders away from a store that loses them again and again, because each loss interrupts their regions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field
 

@@ -3,8 +3,6 @@
 Like the checkers it works whichever schedulers there are. Unlike them it also handles a region that awaits a repair.
 """
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.cluster.stores import StoreRecord

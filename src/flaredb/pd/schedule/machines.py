@@ -1,7 +1,5 @@
 """Groups stores into machines, and decides whether the cluster can do without one."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain, combinations

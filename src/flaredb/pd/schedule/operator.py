@@ -1,7 +1,5 @@
 """Operators. Each is a plan for one region; the leader's reports show which of its steps are done."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from enum import Flag, IntEnum, auto
 

@@ -5,8 +5,6 @@ not reached it yet. A range leaves the record with the first report that shows t
 afterwards. The order has failed once ranges are left and nothing works on any of them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

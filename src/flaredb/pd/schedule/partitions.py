@@ -4,8 +4,6 @@ A link is *broken* if one of its stores does not hear the other, while both go o
 the other. A store is *cut off* if it leads no majority, and has a broken link to one that does.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from itertools import islice

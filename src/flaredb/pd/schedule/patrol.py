@@ -3,8 +3,6 @@
 After a round without a new operator the pause doubles, so an idle cluster costs little. Any change shortens it again.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 
 from flaredb.model.ids import RegionId

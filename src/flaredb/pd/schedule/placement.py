@@ -4,8 +4,6 @@ If the best store cannot take a replica just now, the replica waits for it: on a
 again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.model.ids import StoreId

@@ -1,7 +1,5 @@
 """Makes operators from decisions of checkers and schedulers, with the steps that the builder plans."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import StoreId
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import BuildContext, BuildError, Plan, Wanted, build, configurations, voters_in

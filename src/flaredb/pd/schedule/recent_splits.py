@@ -1,7 +1,5 @@
 """Remembers when regions were split, because those are not merged soon, and why."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.pd.cluster.region_tree import RegionRecord
 

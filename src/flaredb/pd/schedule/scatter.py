@@ -3,8 +3,6 @@
 Regions that the limits hold back wait in a queue; GetOperator shows them as running meanwhile.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import field

@@ -4,8 +4,6 @@ The work of one step is bounded, because timestamps wait for it. Each part handl
 few operators. Once a step has examined EXAMINED_MAX stores, the other parts stay due, and come first in the next one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from random import Random
 

@@ -4,8 +4,6 @@ One order splits a region at many keys, up to a limit. The last part keeps the r
 keys, so the next order follows on that region's next report.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable
 from dataclasses import field

@@ -1,7 +1,5 @@
 """The wait after PD's start: PD schedules nothing before it knows the cluster's state."""
 
-from __future__ import annotations
-
 from flaredb.pd.schedule.view import View
 
 

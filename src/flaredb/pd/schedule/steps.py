@@ -3,8 +3,6 @@
 Every change of a member adds 1 to the region's conf_ver (wire facts 4.6). As in PD, timeouts grow with the region.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Removes stores from the cluster, and notices when the state of a store changes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

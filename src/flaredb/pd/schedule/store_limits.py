@@ -4,8 +4,6 @@ As in PD, a bucket holds the tokens for one large region, or for one second if t
 fifth of a token and an empty one nothing, because they are cheap to move.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 
 from flaredb.model.ids import StoreId

@@ -4,8 +4,6 @@ A region need not survive more than max-replicas voters can on the stores that s
 one or two machines. ``planning.planned`` checks every plan; whoever chooses stores asks here first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from flaredb.model.ids import StoreId

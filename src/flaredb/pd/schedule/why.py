@@ -1,7 +1,5 @@
 """Explains in one or two sentences what scheduling does about a region or a store, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from flaredb.model.cluster import SpaceState, StoreState

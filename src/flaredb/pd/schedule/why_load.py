@@ -1,7 +1,5 @@
 """Explains a region's size and load, and why it is split or is not."""
 
-from __future__ import annotations
-
 from flaredb.model.cluster import NO_SPLITS
 from flaredb.model.cpu_load import FULL_SHARE
 from flaredb.model.ids import StoreId

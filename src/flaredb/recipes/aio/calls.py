@@ -1,7 +1,5 @@
 """Calls that recipes need, alike on a database, on raw data and on TiKV."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, cast

@@ -1,7 +1,5 @@
 """How workers find and claim the jobs of database_jobs.py, and move the head (docs/design/tables.md#recipes)."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import secrets

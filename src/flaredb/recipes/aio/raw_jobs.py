@@ -8,8 +8,6 @@ seen, the id up to which workers have looked; wake/TIME/ID, when a claim behind 
 slow round over all jobs has got, which finds what has no hint.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A queue's ``tries_max``, which is stored so that it holds for all workers."""
 
-from __future__ import annotations
-
 from flaredb.aio import Transaction
 from flaredb.client.interface import BegunWork
 from flaredb.client.interface.plans import repeatable

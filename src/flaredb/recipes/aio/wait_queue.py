@@ -4,8 +4,6 @@ It only decides who may try next. Who holds the lock is decided by the lease alo
 and a waiter that was wrongly taken for dead, can disturb the order but never make two holders.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Callable, Coroutine

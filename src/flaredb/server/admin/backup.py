@@ -1,7 +1,5 @@
 """A backup's stream with this store: pauses writes for a moment, opens a view of the rows, and reads it at leisure."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """The calls of ``flaredb ctl check``, which take long. They end when their caller goes away."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

@@ -12,8 +12,6 @@ and serving ``work`` does this:
 So those who wait get equal work, whatever the size of their requests, and an idle one saves up no credit.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from typing import Any, NamedTuple
 

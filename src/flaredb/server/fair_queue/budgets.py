@@ -4,8 +4,6 @@ A request is paid for afterwards: it passes once all earlier ones are paid, so n
 ones may also pass meanwhile, at a share of the rate, which the larger ones then pay for.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections import OrderedDict
 from collections.abc import Mapping

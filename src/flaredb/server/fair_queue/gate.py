@@ -9,8 +9,6 @@ that watches, and requests that end locks, go ahead. Those of one transaction ke
 See docs/design/load.md#fair-queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

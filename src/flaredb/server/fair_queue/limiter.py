@@ -5,8 +5,6 @@ before, so that the caller knows that it was not applied. What ends locks never 
 See docs/design/load.md#fair-queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Mapping

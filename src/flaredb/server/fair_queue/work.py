@@ -1,7 +1,5 @@
 """What the fair queue needs to know of a command. It weighs requests in bytes, at the prices of store/costs.py."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from typing import Any
 

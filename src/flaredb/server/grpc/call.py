@@ -4,8 +4,6 @@ A handler is a plain function that returns at once. The response may follow late
 needs neither a task nor a future.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Literal, Protocol
 

@@ -4,8 +4,6 @@ A coroutine takes the decoded request, or an iterator over the requests of a str
 response, or yields several. Raising ``CallFailed`` ends the call with a status.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

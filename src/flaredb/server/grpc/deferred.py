@@ -1,7 +1,5 @@
 """Messages of a stream that later ones may overtake. They join its queue one at a time."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Passes the events of a connection to the handlers of its calls."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from typing import Protocol

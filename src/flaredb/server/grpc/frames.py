@@ -1,7 +1,5 @@
 """The frames and header blocks of responses, beside those that clients use too (wire/http2.py)."""
 
-from __future__ import annotations
-
 from struct import Struct
 
 from flaredb.wire.http2 import *  # noqa: F403

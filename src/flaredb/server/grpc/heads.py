@@ -5,8 +5,6 @@ the header block of a method is therefore the same few bytes, as long as the tab
 takes 50 us to 100 us, a cache hit 0.1 us.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 A message stays compressed until its handler takes it, so the client's window also bounds the memory of those that wait.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import deque
 from collections.abc import Callable

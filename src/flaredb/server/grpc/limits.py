@@ -1,7 +1,5 @@
 """Bounds on the memory, time and work that a client can cost the server."""
 
-from __future__ import annotations
-
 from flaredb.model.limits import KIB, MIB
 from flaredb.support.lazy_dataclasses import dataclass
 

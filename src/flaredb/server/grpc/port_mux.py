@@ -4,8 +4,6 @@ The first bytes of a connection decide: HTTP/2 goes to the gRPC server, HTTP/1.1
 first request. Connections that begin with anything else, or stay silent, are closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The sending half of a connection: responses, within the windows that the client grants (RFC 9113, 5.2)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from struct import Struct

@@ -4,8 +4,6 @@ All calls in one read of a socket reach the store as one input. All responses ma
 in one write per connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """The state of one call on a connection: windows, partly received messages, unsent responses."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, Any
 

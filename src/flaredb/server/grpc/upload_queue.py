@@ -5,8 +5,6 @@ arrived. Before those reach their limit, the server shrinks the window of all st
 again for the oldest few.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from flaredb.model.limits import KIB

@@ -4,8 +4,6 @@ TiKV's clients call it on every store, with keys but without a region. Leaders m
 leave a part to the others: each has the whole range deleted through the regions' logs before it reports success.
 """
 
-from __future__ import annotations
-
 from google.protobuf.message import DecodeError
 
 from flaredb.model.notation import readable_range

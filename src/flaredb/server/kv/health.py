@@ -1,8 +1,6 @@
 """The grpc.health.v1 service. Clients drop a server that does not answer within a second, so responses are constants
 and wait for nothing."""
 
-from __future__ import annotations
-
 from weakref import WeakSet
 
 from flaredb.server.grpc.call import Reply, Route, Status

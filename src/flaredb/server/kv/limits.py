@@ -1,7 +1,5 @@
 """Settings of the KV service. They bound all of its queues."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from flaredb.model.errors import ConfigError

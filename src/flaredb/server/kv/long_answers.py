@@ -2,8 +2,6 @@
 
 The responses of scans and batch gets have their rows in the same field, raw or transactional."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads writes of very many rows in parts, one per round of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -3,8 +3,6 @@
 A silent connection may deliver a write much later, after the client has repeated it and written a newer value.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections import OrderedDict
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Error texts for calls that this server does not serve: what is missing, and what works instead."""
 
-from __future__ import annotations
-
 _RAW = "raw calls (RawGet, RawPut, RawDelete, RawScan, RawCompareAndSwap ...) work: use the raw client"
 _TRANSACTIONAL = "{name} is not built; transactions work without it: do not use pipelined transactions or flashbacks"
 _PUSH_DOWN = f"{{name}} is not built: no computation is pushed down to stores; read the data by {_RAW}"

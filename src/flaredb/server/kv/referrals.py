@@ -3,8 +3,6 @@
 The plans are in client/core/txn/resolving/store_resolver.py.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ These bounds are exact for transactions. A raw client would skip the rows betwee
 so it is refused with the real bounds.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace

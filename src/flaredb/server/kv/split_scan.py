@@ -5,8 +5,6 @@ After a split the rows are in several regions, so the scan is served from all of
 id; the others lie to its left (store/checks.py, epoch_not_match).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

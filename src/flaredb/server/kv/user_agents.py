@@ -6,8 +6,6 @@ clients on gRPC's own libraries for Python and C++ read the region error (wire f
 assumed to lose rows.
 """
 
-from __future__ import annotations
-
 import re
 
 _TONIC = re.compile(r"(?:^|\s)tonic/(\d+)\.(\d+)")

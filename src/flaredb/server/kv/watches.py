@@ -1,7 +1,5 @@
 """Watches as unary calls. They wait for long: they do not count as waiting calls, and their time is not measured."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.commands import Command, Request, TxnRead

@@ -3,8 +3,6 @@
 Use them on the event loop's thread only.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import field
 

@@ -1,7 +1,5 @@
 """Histograms of durations with fixed buckets."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import deque
 

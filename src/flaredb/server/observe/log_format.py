@@ -6,8 +6,6 @@ A value with a space, quote, equals sign, bracket or control character is writte
 parsed. The message is always quoted. Keys are Python bytes literals.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import re

@@ -54,8 +54,6 @@ One spelling per field (tests/tidy holds the code to this table):
     waits_for           what a new cluster still needs
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import stat

@@ -1,7 +1,5 @@
 """Counters of the traffic between stores, and the socket options for it."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import suppress

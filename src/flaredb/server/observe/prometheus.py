@@ -3,8 +3,6 @@
 Written without a library: rendering a few hundred lines takes under a millisecond, and there is nothing to import.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The slowest requests of the last minutes. A few of each minute are kept, and logged if they took long."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import deque

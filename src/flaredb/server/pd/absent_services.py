@@ -1,7 +1,5 @@
 """The services of TiKV's PD that FlareDB lacks: keyspaces, which clients with API V2 call, and the metadata storage."""
 
-from __future__ import annotations
-
 from flaredb.server.grpc.call import Reply, Route
 from flaredb.wire.services import KEYSPACE_METHODS
 

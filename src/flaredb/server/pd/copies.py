@@ -1,7 +1,5 @@
 """Tells a member of PD from a copy of its directory that is started elsewhere (docs/design/disks.md#identity)."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Takes the reports of damaged stores (model/damage.py)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.model.damage import REPORT_DAMAGE, DamageReport

@@ -1,7 +1,5 @@
 """Ends a follower's wait for a leader that has been replaced. A frozen leader neither answers nor disconnects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Calls of etcd's API on the PD port: those of Go's transactional clients (wire facts 1.6), and membership changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

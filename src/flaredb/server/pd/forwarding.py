@@ -6,8 +6,6 @@ again, so calls never go round in circles. Streams are refused with "not leader"
 leader, unless the client names the member that is to handle them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

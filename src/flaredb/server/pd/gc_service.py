@@ -1,7 +1,5 @@
 """PD's calls about garbage collection: safe points and barriers, in TiKV's newer protocol and in its older one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

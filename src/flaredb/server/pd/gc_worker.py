@@ -4,8 +4,6 @@ One round: no transaction may read below the new txn safe point any more; the tr
 still hold locks are finished; then the GC safe point follows, and stores remove what only older reads would need.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import logging

@@ -1,7 +1,5 @@
 """Adds this process to a running PD, before it has any data (--join)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

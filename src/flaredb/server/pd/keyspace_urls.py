@@ -4,8 +4,6 @@ Clients use the URL that they are given only to ask for PD's members, so there t
 the same keyspace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial

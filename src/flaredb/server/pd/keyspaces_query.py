@@ -1,7 +1,5 @@
 """Asks the stores in which keyspaces they have data. Nothing is stored, so no failover or restore makes it wrong."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

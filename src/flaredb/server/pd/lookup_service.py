@@ -1,7 +1,5 @@
 """PD's region lookups. Each shows the regions in the form that its client can read (bounds.py)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The loop of a PD process: steps the member and performs its effects."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

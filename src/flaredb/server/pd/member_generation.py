@@ -3,8 +3,6 @@
 Stores do the same with their heartbeats (store/pd_link/generation.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Calls between PD's members: each tells the leader its name and addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

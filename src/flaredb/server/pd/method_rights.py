@@ -1,7 +1,5 @@
 """Which right each method of pdpb.PD needs. A method that is not listed is for stores and operators."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.security.rights import Right

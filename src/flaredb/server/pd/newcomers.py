@@ -1,7 +1,5 @@
 """Gives stores and clients time to learn of new members, before one that they know is removed."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Collection

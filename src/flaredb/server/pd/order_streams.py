@@ -4,8 +4,6 @@ A stream belongs to the store whose regions it reports (wire facts 4.4). An orde
 or the queue is full, because PD repeats orders that show no effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import AsyncIterator

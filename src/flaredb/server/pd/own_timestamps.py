@@ -3,8 +3,6 @@
 See docs/design/deploy.md#directories.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Hands the rule sets to the stores, and changes them (wire/rule_sets.py)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

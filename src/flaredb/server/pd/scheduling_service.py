@@ -1,7 +1,5 @@
 """The calls of pdpb.PD that split and scatter regions, and show operators."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.pd.cluster import schedule_messages as m

@@ -1,7 +1,5 @@
 """The gRPC service of PD: converts calls, checks the cluster id, adds the header to every response (wire facts 3.1)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -11,8 +11,6 @@ The proxies are the healthy stores within DETOUR_US_MAX of the nearest, in turn.
 out, unless they are the majority.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 

@@ -3,8 +3,6 @@
 A coroutine would need two more rounds: one to wake up, and one to flush its response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """An awaitable stream of frames over one connection, with flow control both ways. Used for snapshots."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

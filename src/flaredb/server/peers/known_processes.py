@@ -4,8 +4,6 @@ PD decides which process may run as a store (pd/cluster/store_processes.py). Unt
 the regions: they accept no votes and no acknowledgements from a copy of a data directory.
 """
 
-from __future__ import annotations
-
 from flaredb.model.cluster import NO_PROCESS, StoreProcess
 from flaredb.model.ids import StoreId
 from flaredb.wire.peers.peer_stream import Hello

@@ -10,8 +10,6 @@ at most an election timeout (link.py). The factor begins at 1, and doubles with 
 returns to 1 once a connection has had confirmations at twice as many polls as its timeout has.
 """
 
-from __future__ import annotations
-
 POLLS_PER_ELECTION = 4
 """By default that is a poll every 0.2 s, which is how often the receiver confirms that bytes arrive.
 

@@ -1,7 +1,5 @@
 """Limits for snapshots between stores, and the rate limit that sending and receiving share."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator

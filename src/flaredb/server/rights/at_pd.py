@@ -3,8 +3,6 @@
 See docs/design/deploy.md#rights.
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from flaredb.engine.base import CF_DEFAULT

@@ -1,7 +1,5 @@
 """The rights in force in one process, and its log of refusals."""
 
-from __future__ import annotations
-
 import logging
 import time
 from functools import reduce

@@ -1,7 +1,5 @@
 """Turns a roll call's outcomes into facts: which servers run, what each reports, and which addresses fail. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The gRPC service by which a store or a member of PD answers a roll call."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import replace

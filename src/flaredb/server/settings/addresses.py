@@ -1,7 +1,5 @@
 """Parses and checks addresses in settings. Errors name the setting."""
 
-from __future__ import annotations
-
 from flaredb.model.address import Address
 from flaredb.model.errors import ConfigError
 

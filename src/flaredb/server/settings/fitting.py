@@ -3,8 +3,6 @@
 See docs/design/load.md#memory.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

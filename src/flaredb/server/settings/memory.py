@@ -1,7 +1,5 @@
 """How much memory this process may take: that of the machine, or less if a control group says so."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The file and the flags override a profile, key by key.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Mapping
 from typing import Any

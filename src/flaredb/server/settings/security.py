@@ -1,7 +1,5 @@
 """[security]: certificates, who may connect, and from where without TLS. Shared by stores and PD."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Mapping
 from pathlib import Path

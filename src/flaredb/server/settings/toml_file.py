@@ -1,7 +1,5 @@
 """Reads, merges and writes TOML files. Imports little, because commands that only start processes use it too."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

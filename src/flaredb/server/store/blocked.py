@@ -1,7 +1,5 @@
 """Sends clients away while a sync blocks the event loop. They would otherwise wait until their deadlines."""
 
-from __future__ import annotations
-
 import logging
 
 from flaredb.server.grpc.server import Http2Server

@@ -1,7 +1,5 @@
 """The core's brief requests for a timestamp go on a stream to PD, which costs both sides less than a call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

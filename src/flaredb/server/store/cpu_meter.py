@@ -1,7 +1,5 @@
 """Measures the CPU time of the store's loop, and how much the cores on which it may run have left."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """What a data directory records of its damage, and how its files make way for a new store (docs/design/disks.md)."""
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import os

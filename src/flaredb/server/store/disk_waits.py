@@ -1,7 +1,5 @@
 """Estimates whether a store's lookups wait for the disk long enough to be worth threads (prefetch.py)."""
 
-from __future__ import annotations
-
 import resource
 
 WAIT_SECONDS_MIN = 25e-6

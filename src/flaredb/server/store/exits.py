@@ -1,8 +1,6 @@
 """Tells a store that keeps exiting from one that is restarted. A process that is killed cannot note that, so each one
 notes its start in the data directory, and an orderly stop removes all these notes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import pairwise
 

@@ -3,8 +3,6 @@
 A store that has an id can serve from its disk, so it does not wait for PD.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -13,8 +13,6 @@ limited:
   report a result (loop.py).
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Finds out that a disk has lost writes, which its files do not show."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 
 SURE_S = 3.0

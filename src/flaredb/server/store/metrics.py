@@ -1,7 +1,5 @@
 """The Prometheus metrics of a store, with TiKV's names where the meaning is the same (wire facts 6)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 

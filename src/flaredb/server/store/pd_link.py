@@ -1,7 +1,5 @@
 """Runs the plans of a store's link to PD (store/pd_link/) on asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A store reads them from its engine. A file beside the engine passes them on to s
 added on the same machine, and the one that replaces a damaged store.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from contextlib import suppress

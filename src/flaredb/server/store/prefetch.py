@@ -8,8 +8,6 @@ depends on it.
 Invariants: every request is passed on exactly once, unless the store stops; writes of transactions keep their order.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

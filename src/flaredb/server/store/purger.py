@@ -4,8 +4,6 @@ A scan asks for that when it meets many deleted rows in a row (store/reads/engin
 do not count, because they cost time only while an older snapshot of the engine keeps them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -11,8 +11,6 @@ has ended. That pause depends on the last result:
 No pause is longer than PAUSE_SECONDS_MAX. The first kind ends early if the reclaimer finds new work.
 """
 
-from __future__ import annotations
-
 from flaredb.model.limits import MIB
 
 PAUSE_PER_READING = 50

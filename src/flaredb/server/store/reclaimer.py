@@ -10,8 +10,6 @@ for as long as it has worked. reclaim_schedule.py decides when the next examinat
 See docs/design/disks.md#reclaiming.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -5,8 +5,6 @@ one log entry (store/replicas/comparison.py), and this store asks the others for
 the majority is rebuilt from its leader. Reading also makes the engine verify the checksums of its files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """A store's copy of the rule sets (wire/rule_sets.py): kept on disk, and renewed from PD."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

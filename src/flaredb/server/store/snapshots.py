@@ -1,7 +1,5 @@
 """Snapshots in a store process: their files, sending, receiving, and deleting leftovers."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The HTTP pages of the status port (wire facts 6). Import this module late: see status_port."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

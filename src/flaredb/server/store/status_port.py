@@ -1,7 +1,5 @@
 """The status port of a store: bound at start, so that a port in use is reported at once, and loaded on first use."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 from flaredb.model.address import Address

@@ -1,8 +1,6 @@
 """Resolves the peer addresses of other stores: from PD, from the stores themselves, and from disk while PD is
 unavailable (wire facts 4.9)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -3,8 +3,6 @@
 Each run ends with a flush. RocksDB moves a file that overlaps no other down as it is, and never merges it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from dataclasses import replace

@@ -4,8 +4,6 @@ A list has exactly the keys that its query selects, and the accounts of one owne
 row's version, and a read must find at least the versions that any call had seen before it began.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A table whose rows come, move, expire and go. No room has more than SEATS guests, and no guest two bookings."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, replace

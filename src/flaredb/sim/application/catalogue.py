@@ -1,7 +1,5 @@
 """Plain keys that are replaced all at once, and read in ranges. A read has all keys of its range, of one edition."""
 
-from __future__ import annotations
-
 from random import Random
 
 from flaredb import aio

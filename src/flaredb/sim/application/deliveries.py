@@ -4,8 +4,6 @@ A ``put_many`` is all or nothing. A load that is interrupted leaves the first ro
 An ``update_range`` stamps each row of its query once, and loses no stamp of another.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import asdict, dataclass, field, replace
 from random import Random

@@ -3,8 +3,6 @@
 A recurring job has a key, so there is never a second one, however many processes schedule it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from random import Random

@@ -1,7 +1,5 @@
 """A lock whose holders write with their tokens, and values with a ttl, on which locks rest."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """Ids, which rise, and increments, which take effect once."""
 
-from __future__ import annotations
-
 from random import Random
 
 from flaredb.sim.application.part import Call, Connection, Part, expect

@@ -1,7 +1,5 @@
 """What the parts of the application have in common. They use only the public client."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import cache
 from random import Random

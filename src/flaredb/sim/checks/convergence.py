@@ -6,8 +6,6 @@ every key is read, and one key of each region is written. The results are checke
 shows lost writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ does, and as long after that as the last lease can be valid, stale reads are not
 rest on such reads, as of serializability, sums and database watches, are left out then (``missed_us``).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from flaredb.model.limits import CLOCK_RATE_PERCENT

@@ -7,8 +7,6 @@ and nobody may miss it earlier. Between the two both answers are right.
 Times are virtual times in microseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

@@ -4,8 +4,6 @@ An operation is recorded before its request is sent, because it may be carried o
 that was refused must not have an effect, so a read of its value is a violation.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

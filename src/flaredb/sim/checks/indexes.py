@@ -3,8 +3,6 @@
 What is expected is derived from the rows here, not by the code that writes the index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

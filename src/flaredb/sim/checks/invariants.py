@@ -3,8 +3,6 @@
 [R] marks rules from Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, figure 3.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, cast
 from zlib import crc32

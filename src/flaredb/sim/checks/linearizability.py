@@ -10,8 +10,6 @@ The outcome of a write is unknown if its answer was lost. ``tighten`` removes mo
 never read need not have been written, and one that was read was written before the first read of it returned.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence

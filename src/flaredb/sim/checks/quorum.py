@@ -7,8 +7,6 @@ been down for so short a time that the leader cannot know. Stores that go down l
 Source: Ongaro's dissertation, sections 4.2.1 and 4.2.2. The leader's own check is in store/replication/conf_change.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Their order is that of their commit timestamps. A range delete leaves nothing in
 found from the reads alone, as serializability.py does it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

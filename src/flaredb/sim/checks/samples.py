@@ -1,7 +1,5 @@
 """Compares each replica's byte sample, in memory and on disk, with its rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.engine.base import CF_META, CF_RAFT, BadBlock

@@ -5,8 +5,6 @@ writers, and a read tells between which two of them it happened. Adds to a count
 after those that it has seen, and before the others.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

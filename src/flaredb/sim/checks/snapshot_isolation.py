@@ -4,8 +4,6 @@ Every transaction has a timestamp at which it read and one at which it committed
 no order has to be searched for: each answer that a client got is compared with the versions that exist at the end.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

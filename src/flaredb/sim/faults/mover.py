@@ -4,8 +4,6 @@ Every order names the region's epoch as its leader has it; stores drop orders th
 from PD.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 from random import Random

@@ -1,7 +1,5 @@
 """The wall clocks of all processes, of which one at a time may be far off, and checks that this decides nothing."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from flaredb.model.clocks import DELAY_MS_MAX, FRESH_MS, TOLERANCE_MS

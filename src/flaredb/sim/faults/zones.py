@@ -1,7 +1,5 @@
 """Zones and machines: which process is in which, their failure as a whole, and where replicas and leaders end up."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import combinations
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The rights and limits of clients in a run with ``admission``. A client's host name stands for its certificate."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -6,8 +6,6 @@ pinned readers ask only one store, because a retry at the leader hides stale rea
 No client repeats a write with an unknown outcome.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """A choice of replicas for checks of consistency, whose few reads give no leader a queue."""
 
-from __future__ import annotations
-
 from random import Random
 
 from flaredb.client.core.region_cache import Route

@@ -1,7 +1,5 @@
 """The logs of simulated processes go to the trace. An unexpected error in one of them ends the run."""
 
-from __future__ import annotations
-
 import logging
 
 from flaredb.engine.base import EngineError

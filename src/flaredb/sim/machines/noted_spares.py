@@ -3,8 +3,6 @@
 Such a start_ts only identifies a write that has read nothing. It can be older than commits that the write must follow.
 """
 
-from __future__ import annotations
-
 from flaredb.client.core.txn.shared.spare_timestamps import Spare, SpareTimestamps
 
 

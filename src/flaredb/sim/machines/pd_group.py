@@ -1,7 +1,5 @@
 """The members of PD, and the calls that the simulator itself makes to them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

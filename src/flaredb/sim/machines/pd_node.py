@@ -1,7 +1,5 @@
 """A simulated PD process. It runs the real server of one member, and checks each step of that member."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, cast
 
 from flaredb.model.cluster import SplitIds

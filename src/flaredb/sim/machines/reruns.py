@@ -1,7 +1,5 @@
 """Runs the client's own run_transaction in virtual time, without an event loop."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import suppress
 from contextvars import Context

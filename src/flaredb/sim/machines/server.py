@@ -1,7 +1,5 @@
 """What the processes of stores and of PD have in common: a disk, a real server, and the ways in which that ends."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable

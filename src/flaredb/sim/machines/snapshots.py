@@ -1,7 +1,5 @@
 """Faults of snapshots on their way: small chunks, connections that break after any of them, and torn partial files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 from random import Random

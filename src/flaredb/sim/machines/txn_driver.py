@@ -1,7 +1,5 @@
 """The real driver of transactions, in a client that may die between two steps, or behave like one of TiKV's."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.steps import AskStore, AskTimestamp, KeepVersions

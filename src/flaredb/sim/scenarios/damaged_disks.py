@@ -4,8 +4,6 @@ Every key is written once. Whatever the stores decide, an acknowledged row that 
 disk must stay so. Disks are always short of room: files are deleted whenever that is allowed.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from copy import copy

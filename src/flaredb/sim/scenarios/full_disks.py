@@ -5,8 +5,6 @@ quick and only once a majority is full. Reads, deletes and the end of a begun co
 When the data is deleted, all stores must catch up and take writes again. No store may ever overfill its disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -4,8 +4,6 @@ Every configuration that a replica applies must survive the loss of any minority
 then fail in the middle of a move, and all regions must still accept writes.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from flaredb.model.region import Region, has_majority

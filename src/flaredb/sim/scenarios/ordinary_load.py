@@ -5,8 +5,6 @@ idle periods follow each other, and then a task of maintenance. No small call ma
 store may count as slow or stuck, none may stop, and ``flaredb status`` must be healthy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Coroutine

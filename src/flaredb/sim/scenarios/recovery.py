@@ -8,8 +8,6 @@ Before the fault, the rate is between half and five times the capacity for a whi
 the cluster can serve must succeed. A peak above the capacity is over when the fault begins.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from statistics import median_high
 from typing import cast

@@ -6,8 +6,6 @@ served in every region. A wrong address, or a link that loses large packets, mus
 happens to survive those stops. Some seeds ask from a computer that reaches only PD. See docs/design/deploy.md#health.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

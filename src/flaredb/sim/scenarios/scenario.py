@@ -1,7 +1,5 @@
 """What all scenarios have in common."""
 
-from __future__ import annotations
-
 from flaredb.sim.world import World
 
 

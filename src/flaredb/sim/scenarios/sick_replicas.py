@@ -8,8 +8,6 @@ take turns with and without the option. A crowd on one region must also gain by 
 See docs/design/leaders.md#follower-reads.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field, replace
 from functools import partial

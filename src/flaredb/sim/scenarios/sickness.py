@@ -9,8 +9,6 @@ A fast disk is synced on the event loop, so its first long sync freezes the proc
 disks become slow, leaders may change and writes fail once, but not again. See docs/design/leaders.md#slow-disks.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from statistics import median

@@ -4,8 +4,6 @@ No leader may change, every call must succeed, and data may cross a link only on
 for a large write.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -5,8 +5,6 @@ before the store is full, and not many more than have to. None may return right 
 files. With zones, every region must have a voter in each of them all the time.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import permutations
 

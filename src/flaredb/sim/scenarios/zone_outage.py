@@ -4,8 +4,6 @@ Writes and timestamps must never pause for more than GAP_MS_MAX, neither while t
 leaders return. Then they must be placed as before, and come to rest.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

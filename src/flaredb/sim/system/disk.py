@@ -3,8 +3,6 @@
 The few small files beside the engine, such as those of snapshots, are real ones in a temporary directory.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The world gives the loops short time slices. Work advances a loop's own time, ``
 next slice begins only when the world has caught up. So a busy process answers late, and its inputs queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from asyncio import _get_running_loop, _set_running_loop

@@ -3,8 +3,6 @@
 Processes have names like ``s1``, ``pd`` and ``c3``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """A simulated process, which can be killed, restarted and paused. It has a clock and a core of its own."""
 
-from __future__ import annotations
-
 from dataclasses import astuple, dataclass
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ Only names inside FlareDB's own modules and aiohttp's date and resolver are repl
 The standard library stays as it is.
 """
 
-from __future__ import annotations
-
 import gc
 import http.client
 import importlib

@@ -4,8 +4,6 @@ Bytes arrive in order. A sender stalls while the receiver's window or the link's
 sent again after growing pauses. A killed process closes its connections, and a machine without power stays silent.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

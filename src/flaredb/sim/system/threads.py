@@ -3,8 +3,6 @@
 A thread's clock goes ahead while it works or waits, and the event loop gets its result only when that time has come.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """A client that may only read the accounts. It meets the locks of others, and also tries what it may not do."""
 
-from __future__ import annotations
-
 from flaredb.client.core.errors import RequestRefusedError
 from flaredb.client.core.retry import is_denial
 from flaredb.client.core.steps import Plan

@@ -4,8 +4,6 @@ The rows are copied from the leaders at one virtual moment. What a restore would
 (backup/outcomes.py, backup/selection.py), and compared with what the clients were told.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from itertools import pairwise
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 Each transaction of a group adds another power of four. So a sum tells whose adds it has, and how often.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -3,8 +3,6 @@
 They use a few keys in the first and the last region at a time, and go on to new ones, so that scans meet phantoms.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 

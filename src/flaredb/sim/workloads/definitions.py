@@ -3,8 +3,6 @@
 They share read leases (docs/design/tables.md). Another client changes the definition, and ends their locks by force.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

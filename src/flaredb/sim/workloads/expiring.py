@@ -3,8 +3,6 @@
 Their keys lie between those of all other clients, so they are in the same regions, scans and deleted ranges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from random import Random
 from typing import TYPE_CHECKING, Any

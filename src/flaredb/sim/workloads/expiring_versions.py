@@ -3,8 +3,6 @@
 Every value is written once. Expiry goes by timestamps, so the check needs no tolerance, whatever the clocks do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any

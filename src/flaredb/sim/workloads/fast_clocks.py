@@ -4,8 +4,6 @@ The checks of the other clients notice if that harms their transactions. This on
 See docs/design/pd.md#signatures.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ Its snapshots must not change, nor become too old while PD answers quickly. Its 
 error that is not documented ends the run, in the background too. database_watchers.py runs the watches.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

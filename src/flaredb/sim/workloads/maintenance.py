@@ -1,7 +1,5 @@
 """The routine work of docs/operations.md on a healthy cluster, through the HTTP and gRPC services that commands use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

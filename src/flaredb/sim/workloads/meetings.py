@@ -5,8 +5,6 @@ read: the transaction is there whole or not at all, and as its client was told. 
 Some clients resume after the meeting, so that their requests arrive when others have already decided the outcome.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """What TiKV's clients send when they meet expired locks, wrong conclusions included. Stores must put those right."""
 
-from __future__ import annotations
-
 from flaredb.client.core.steps import Plan, Query
 from flaredb.client.core.txn.cluster.regions import ask_region
 from flaredb.client.core.txn.shared.txn_core import TxnCore

@@ -1,7 +1,5 @@
 """A client that relies on old versions: in turns it leaves a snapshot idle, and collects garbage itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

@@ -3,8 +3,6 @@
 They check that nothing is given twice, and that timestamps are in real-time order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

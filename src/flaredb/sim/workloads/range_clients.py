@@ -3,8 +3,6 @@
 All use the same few keys, between which regions are split. A range with a few keys counts as large here.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 

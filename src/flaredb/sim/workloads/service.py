@@ -3,8 +3,6 @@
 Callers give up at their own time limits, by ``asyncio.timeout`` or by the client's ``timeout``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass

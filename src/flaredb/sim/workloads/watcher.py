@@ -6,8 +6,6 @@ repetition or a wrong order would break this chain. In the end the last values m
 Now and then a watcher pauses, or starts again from a revision, as a process that was restarted does.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from flaredb.client.core.errors import TimeoutError

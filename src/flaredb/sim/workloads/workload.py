@@ -4,8 +4,6 @@ Every value is unique: it contains the client's name and a counter, so that a re
 with several keys, each key is an operation of its own that begins with the call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import Enum
 from random import Random

@@ -10,8 +10,6 @@ a read by the clock of the store that serves it. The leader deletes expired rows
 Invariant: a key with a row in ``expiry`` has one in ``default``.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_EXPIRY, Reader
 from flaredb.model.commands import DATA_CFS, EXPIRY_BYTES, KeyTtl
 from flaredb.model.region import Region

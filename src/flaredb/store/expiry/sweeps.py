@@ -9,8 +9,6 @@ A watch hears of an expiry by its deletion. So a store that leads a watched regi
 See docs/design/mvcc.md#index.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, TooManyDeleted

@@ -3,8 +3,6 @@
 While it is not known, requests that depend on it wait, and then are refused. All others are served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

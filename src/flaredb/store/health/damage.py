@@ -4,8 +4,6 @@ A leader that cannot read rows hands over to the next voter of its region. No re
 but going round them reaches one that can.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from flaredb.engine.base import BadBlock

@@ -1,7 +1,5 @@
 """What a store knows of damage to its disk. damage.py changes it."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 
 REASONS_MAX = 32

@@ -1,7 +1,5 @@
 """What a store knows of its links to other stores, so that it does not take slow for dead (docs/design/leaders.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from flaredb.model.ids import RegionId, StoreId

@@ -5,8 +5,6 @@ for a read index, and has caught up if it applies that soon afterwards. Nothing 
 See docs/design/regions.md#readiness.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from flaredb.model.ids import RegionId

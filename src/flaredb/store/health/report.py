@@ -1,7 +1,5 @@
 """What a store tells PD about its health."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.model.cluster import StoreHealth

@@ -8,8 +8,6 @@ None of this affects safety. Leadership moves by Raft's own transfer, which ends
 begin later than they would have.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_META
 from flaredb.model.ids import RegionId, StoreId
 from flaredb.model.keys import PROBE_KEY

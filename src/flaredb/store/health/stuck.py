@@ -3,8 +3,6 @@
 PD cannot see this, because only leaders report regions, and rarely. So the store names them in its own heartbeat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.ids import RegionId

@@ -3,8 +3,6 @@
 Reading its attributes has no side effect. hibernation/sleep.py decides which replicas hibernate and when.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.ids import PeerId

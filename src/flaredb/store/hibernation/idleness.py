@@ -1,7 +1,5 @@
 """How far a leader is on its way into hibernation (sleep.py)."""
 
-from __future__ import annotations
-
 from flaredb.support.lazy_dataclasses import dataclass
 
 _NOBODY: frozenset[int] = frozenset()

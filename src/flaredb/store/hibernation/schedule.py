@@ -1,7 +1,5 @@
 """When hibernating replicas wake, are reported to PD, and are checked for membership: a few at a time."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from heapq import heappop, heappush

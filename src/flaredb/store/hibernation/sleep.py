@@ -22,8 +22,6 @@ hibernating replica after the other whether it still is a member: if the message
 it was removed right afterwards, nobody would ever write to it again. See docs/design/leaders.md#hibernation.
 """
 
-from __future__ import annotations
-
 from flaredb.model.ids import PeerId, StoreId
 from flaredb.store.hibernation.hibernated import Hibernated
 from flaredb.store.messages import CheckRegion

@@ -1,7 +1,5 @@
 """Sends and takes the heartbeats of stores, with all that they carry. store_liveness.py says who gets them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.ids import StoreId

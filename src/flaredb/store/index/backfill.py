@@ -3,8 +3,6 @@
 See docs/design/mvcc.md#index.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_EXPIRY
 from flaredb.store.expiry.rows import decode_expiry
 from flaredb.store.hibernation.hibernated import Hibernated

@@ -8,8 +8,6 @@ Index rows are written in the batch of the change. They are local: no log entry,
 rows of a snapshot are added while it is installed (copies.py), and those of an earlier release by a backfill.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec

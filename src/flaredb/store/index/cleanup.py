@@ -5,8 +5,6 @@ replica, or by a restore. The *search for leftovers* runs after an upgrade, and 
 earlier releases have lost track of. Both keep their place on disk, because a directory's servers run only briefly.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_EXPIRY, CF_META, BadBlock, Engine, TooManyDeleted
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import EXPIRIES_PREFIX, INDEX_END

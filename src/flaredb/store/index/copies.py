@@ -3,8 +3,6 @@
 See docs/design/mvcc.md#index.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import WriteBatch
 from flaredb.model.commands import EXPIRY, TXN_HISTORY, TXN_LATEST
 from flaredb.model.region import Region

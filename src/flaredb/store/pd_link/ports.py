@@ -1,7 +1,5 @@
 """What a driver provides to the link: calls to PD, time, tasks and the log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ With an initial layout, FlareDB's PD reports the cluster as bootstrapped from th
 stores have registered. Without a layout the first store creates one region for the whole key space.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from flaredb.engine.base import Engine

@@ -1,7 +1,5 @@
 """The core's calls to PD about single regions and the time. None is retried here: the core asks again."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ A key must divide both the earlier and the later half of the samples. So one tha
 retrospect, as with appends, is worth nothing. Nor is one that moving requests are about to pass, as in a queue.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Region heartbeats: what a leader reports to PD about its region."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.model.cluster import DownPeer, RegionHeartbeat

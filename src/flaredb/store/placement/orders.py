@@ -4,8 +4,6 @@ An order that does not fit the region as it is now is dropped. Its leader report
 missed a report, and PD sends another order if necessary. The reason for a refusal is logged.
 """
 
-from __future__ import annotations
-
 from flaredb.model.commands import ChangeMembers, Request
 from flaredb.model.orders import ChangePeers, MergeInto, RegionOrder, SplitPolicy, TransferLeader
 from flaredb.model.region import Peer as PeerMeta

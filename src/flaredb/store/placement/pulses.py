@@ -4,8 +4,6 @@ So PD sees pulses that fill most of the time as the steady load that they are wh
 they do not saturate. Only a load that has resumed counts as pulsing, so the end of a single burst is reported at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import groupby
 from typing import NamedTuple

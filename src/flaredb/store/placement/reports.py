@@ -1,7 +1,5 @@
 """What PD has heard of a region from its replica here, and when it hears more (heartbeat.py)."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import PeerId
 from flaredb.model.limits import MIB
 from flaredb.model.region import Peer as PeerMeta

@@ -1,7 +1,5 @@
 """Caches where regions are according to PD, for the error message to a client that asks the wrong store."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 

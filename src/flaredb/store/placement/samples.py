@@ -1,7 +1,5 @@
 """Samples the requests that a store takes: their region, their keys and their work (store/costs.py)."""
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_left
 from collections.abc import Sequence

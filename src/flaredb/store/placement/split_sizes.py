@@ -1,7 +1,5 @@
 """What a store tells PD about its splits, so that PD merges nothing that would be split again."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.model.cluster import NO_SPLITS, StoreStats

@@ -1,7 +1,5 @@
 """The merges that regions of this store wait for."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
 from flaredb.support.lazy_dataclasses import dataclass

@@ -18,8 +18,6 @@ entries that count are on all of them, so every replica of the target can carry 
 merging.py proposes the steps, and has what happens to replicas of the source that missed the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ Keys that belong together have a common prefix. So if a run of sorted keys has t
 the neighbours in it that share the shortest prefix never belong to the same one, whatever the names are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.model.keys import decode_memcomparable, encode_memcomparable, plain_key_from, shared_bytes, whole_key

@@ -11,8 +11,6 @@ jumped, which looks the same. A clock counts as good again only after a whole wi
 between prove nothing.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from flaredb.model.limits import CLOCK_RATE_PERCENT

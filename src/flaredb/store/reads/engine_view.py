@@ -1,7 +1,5 @@
 """The state of the engine that one long read sees."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flaredb.engine.base import Engine, Reader, Snapshot

@@ -5,8 +5,6 @@ again after a refusal: it sends the round's clients to the leader, as it does if
 it cannot catch up. See docs/design/leaders.md#follower-reads.
 """
 
-from __future__ import annotations
-
 from flaredb.model.commands import Request, TxnRead
 from flaredb.model.errors import NotLeader
 from flaredb.store.messages import SendRaft

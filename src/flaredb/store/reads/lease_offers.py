@@ -1,7 +1,5 @@
 """Lets one client at a time take the next read lease on a key, however many want it (docs/design/tables.md)."""
 
-from __future__ import annotations
-
 from flaredb.txn.read_leases import OFFER_MS
 
 KEYS_MAX = 1_024

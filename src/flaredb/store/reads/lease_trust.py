@@ -9,8 +9,6 @@ clock_watch.py proves a larger ratio from heartbeats, and withdraws that only af
 See docs/design/leaders.md#leases.
 """
 
-from __future__ import annotations
-
 from flaredb.store.state import StoreState
 
 

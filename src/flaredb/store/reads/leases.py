@@ -20,8 +20,6 @@ An index lookup tells its client how long the lease goes on, and the client drop
 See docs/design/leaders.md#leases.
 """
 
-from __future__ import annotations
-
 from flaredb.model.clocks import ClusterClock
 from flaredb.model.limits import CLOCK_RATE_PERCENT
 from flaredb.store.replicas.peer import Peer

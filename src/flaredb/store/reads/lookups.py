@@ -5,8 +5,6 @@ The rows are dropped, because they may change before the command runs. Only thei
 See docs/design/load.md#prefetching.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import Reader
 from flaredb.model.commands import DATA_CFS
 from flaredb.store.footprints import Lookup, OfTransactions

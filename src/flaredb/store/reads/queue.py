@@ -1,7 +1,5 @@
 """The reads of one region that wait for a ReadIndex round, or for an index to be applied."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from flaredb.model.commands import Request

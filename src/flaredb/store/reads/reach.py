@@ -5,8 +5,6 @@ a lone get: a lease covers the request, and all committed rows are applied. Noth
 See docs/design/tables.md#pages.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from operator import itemgetter
 from typing import Any

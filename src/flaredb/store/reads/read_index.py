@@ -11,8 +11,6 @@ follower accepts the response only if that still holds for itself. With more vot
 See docs/design/leaders.md#follower-reads.
 """
 
-from __future__ import annotations
-
 from flaredb.model.commands import ReadIndex, Request
 from flaredb.model.errors import NotLeader
 from flaredb.store.intake import await_timestamp, take_request

@@ -9,8 +9,6 @@ late answer to the first can never pass for the second (etcd issue 20418). No re
 still counts, however long the link is.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from itertools import filterfalse, groupby

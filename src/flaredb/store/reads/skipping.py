@@ -1,7 +1,5 @@
 """The rows as a transactional scan reads them: without the deleted ones of known sparse ranges, which it also finds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice

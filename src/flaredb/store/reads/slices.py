@@ -1,7 +1,5 @@
 """Long reads in slices that take about a millisecond each, whatever the size of the rows."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator
 from typing import Any

@@ -5,8 +5,6 @@ the engine keeps a trace of every removed row and lock for longer. Scans that me
 (skipping.py). Later scans look up its keys. See docs/design/mvcc.md#counts.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import field, replace

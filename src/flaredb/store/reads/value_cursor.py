@@ -1,7 +1,5 @@
 """Reads the long values of an ascending scan through one iterator, because the engine reads ahead only for those."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import BadBlock, Reader, TooManyDeleted
 from flaredb.model.limits import KIB
 

@@ -3,8 +3,6 @@
 A running store only stops. Files are given up by the next start alone, right after it has checked everything again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 

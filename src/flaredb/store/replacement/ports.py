@@ -1,7 +1,5 @@
 """The calls that a driver provides to these plans. Time and tasks are those of pd_link/ports.py."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

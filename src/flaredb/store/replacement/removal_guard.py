@@ -4,8 +4,6 @@ An unsafe recovery may have given it up while it was only cut off. Its replicas 
 their removal (store/replicas/removal.py), but can have the last copy of acknowledged writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

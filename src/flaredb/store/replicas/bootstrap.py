@@ -4,8 +4,6 @@ An empty store creates the replicas that PD's initial layout lists for it. Once 
 ignored, so they can never overwrite a region or bring back a removed one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.engine.base import CF_META, Engine, WriteBatch

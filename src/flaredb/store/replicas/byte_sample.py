@@ -10,8 +10,6 @@ Release 0.9 hashed with CRC-32. Its sample stays in use as an *inherited* one: e
 probability, so the estimates hold while writes and a reading of the region judge one row after the other anew.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections import Counter, defaultdict
 from collections.abc import Sequence

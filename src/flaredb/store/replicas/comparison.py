@@ -6,8 +6,6 @@ store collects the sums, and a replica that differs from the majority is rebuilt
 leader for a snapshot. Its vote and its log stay.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

@@ -12,8 +12,6 @@ and states are deleted in one batch that leaves a tombstone. The tombstone forbi
 or a lower id.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from flaredb.engine.base import CF_META, CF_RAFT, Engine, WriteBatch

@@ -1,7 +1,5 @@
 """Who has said that a replica was removed from its region, or that the region was merged (removal.py)."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.support.lazy_dataclasses import dataclass
 

@@ -8,8 +8,6 @@ The other replicas that are left are removed like any replica that missed its re
 missing ones.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.model.errors import ChangeRefused, RegionError, RegionNotFound

@@ -3,8 +3,6 @@
 Pure: cli/ctl/unsafe.py asks the stores, shows the plan and carries it out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 

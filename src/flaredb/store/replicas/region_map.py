@@ -1,7 +1,5 @@
 """Ordered map from key ranges to regions. Ranges never intersect (asserted), so a key has at most one owner."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 
 from flaredb.model.region import Region

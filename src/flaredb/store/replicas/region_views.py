@@ -1,7 +1,5 @@
 """Views of regions at the log entry where their replicas are compared (comparison.py)."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import Engine, RangeReader
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region

@@ -12,8 +12,6 @@ A replica whose region was merged into another (merging.py) ends in the same way
 says so, and PD knows another region that has its keys at a later version.
 """
 
-from __future__ import annotations
-
 from flaredb.model.ids import PeerId, RegionId, StoreId
 from flaredb.model.region import Peer as PeerMeta
 from flaredb.model.region import Region, RegionEpoch

@@ -5,8 +5,6 @@ part of the rows that it was made for. Writes keep it current while the region i
 goes on after a restart. Leaders and followers do the same, and neither has to be awake (docs/design/regions.md).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """What a replica knows of its rows without reading them: their size, their traffic, and whether some expire."""
 
-from __future__ import annotations
-
 from dataclasses import field, replace
 
 from flaredb.engine.base import CF_EXPIRY, BadBlock, Engine, WriteBatch

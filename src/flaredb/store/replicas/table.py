@@ -1,7 +1,5 @@
 """The replicas of a store, by id and by range. Only this table adds, replaces and removes them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -4,8 +4,6 @@ A leader knows only what its followers have stored. So the follower speaks up, i
 (snapshots/filling.py). That takes a few ticks, during which it declines to campaign.
 """
 
-from __future__ import annotations
-
 from flaredb.model.limits import MIB
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.snapshots.install import Filling

@@ -10,8 +10,6 @@ applied on the replica that drops its log (see applier.py), and those after a sn
 receiver needs them.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from flaredb.model.ids import RegionId

@@ -12,8 +12,6 @@ Refused when proposed: what would remove or demote the leader, leave a quorum th
 up to date from the log, or make a voter of a replica that has not caught up. New replicas come as learners.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flaredb.engine.base import WriteBatch

@@ -1,7 +1,5 @@
 """Where the other replicas of a region are, and when they were last heard."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import StoreId
 from flaredb.model.region import Region
 

@@ -1,7 +1,5 @@
 """Counts the messages of other stores that were not given to Raft."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 
 CONTRADICTION_SHOWN_MS = 30_000

@@ -6,8 +6,6 @@ each kind is kept and delivered when the split creates the replica. Messages bey
 may do; Raft repeats them (docs/design/regions.md#replicas).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from flaredb.model.ids import PeerId, RegionId

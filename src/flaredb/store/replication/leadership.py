@@ -1,7 +1,5 @@
 """What a store does when a region gets another leader, and when it reaches or loses another store."""
 
-from __future__ import annotations
-
 from flaredb.model.errors import NotLeader
 from flaredb.model.ids import StoreId
 from flaredb.store.intake import admit, admit_parked

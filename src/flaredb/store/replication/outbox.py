@@ -1,8 +1,6 @@
 """Collects the Raft messages of a step by receiving store. Snapshots are kept apart: they have their own
 connections."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from flaredb.model.ids import PeerId, StoreId

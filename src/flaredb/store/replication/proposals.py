@@ -1,7 +1,5 @@
 """The log entries that a replica has proposed and not applied yet, with the requests that wait for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.commands import PUT, TXN_CFS, Operation, Request

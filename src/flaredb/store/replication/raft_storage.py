@@ -4,8 +4,6 @@ Entries and states are staged into the batch of the step, and can be read back h
 are durable only after the sync that follows.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_RAFT, Engine, WriteBatch
 from flaredb.model.ids import RegionId
 from flaredb.model.keys import apply_state_key, hard_state_key, log_key, raft_range

@@ -1,7 +1,5 @@
 """From a region's peers and roles to the Raft configuration that they stand for."""
 
-from __future__ import annotations
-
 from flaredb.model.region import PeerRole, Region
 from flaredb.raft import ConfState
 

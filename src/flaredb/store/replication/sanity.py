@@ -5,8 +5,6 @@ working store sends (invalid ids, entries with gaps, unknown payloads, absurd te
 is durable here, are dropped and counted. They never stop the process, unless the fault is inside a very long write.
 """
 
-from __future__ import annotations
-
 from flaredb.model.region import Peer, PeerRole, Region
 from flaredb.raft import (
     CodecError,

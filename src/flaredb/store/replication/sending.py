@@ -1,7 +1,5 @@
 """Turns the outbox into effects. ready.py says when a message may be put there."""
 
-from __future__ import annotations
-
 from flaredb.store.hibernation.store_beats import join_messages, tell_suspects
 from flaredb.store.messages import SendRaft
 from flaredb.store.state import StoreState

@@ -4,8 +4,6 @@ It takes only messages that incoming.py and sanity.py would pass on to Raft as t
 See docs/design/cores.md#fast-paths.
 """
 
-from __future__ import annotations
-
 from flaredb.raft import EntryType, MessageType
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState

@@ -1,7 +1,5 @@
 """The syncs that the store has asked for, and what waits for them. ready.py says what must wait."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """A tick of every awake replica. There may be thousands, many times a second, so it does as little as possible."""
 
-from __future__ import annotations
-
 from flaredb.raft import StateRole
 from flaredb.store.hibernation.sleep import count_idle
 from flaredb.store.intake import admit_parked

@@ -5,8 +5,6 @@ that is alive, neither needs nor installs a snapshot, is close to the end of the
 and has the membership change that is under way. Source: dissertation section 3.10.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flaredb.model.ids import PeerId

@@ -4,8 +4,6 @@ The replicas of one store are not of one moment, because each may lag behind its
 committed here may have committed elsewhere: only a commit or a rollback decides.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from bisect import bisect_right

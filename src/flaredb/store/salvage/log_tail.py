@@ -4,8 +4,6 @@ A store syncs its log, but not the rows that it applies. After a crash the last 
 Unless the store is the only voter, it cannot know whether a majority had them.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Decides whether a snapshot that is being sent is still needed. Its sender asks at intervals."""
 
-from __future__ import annotations
-
 from flaredb.store.replication.compact_log import CATCH_UP_FACTOR
 from flaredb.store.state import StoreState
 from flaredb.wire.peers.envelopes import RaftEnvelope

@@ -8,8 +8,6 @@ A follower that is far behind in applying its log does the same (replication/bac
 Notices affect no safety. If the last one is lost, the one before it expires.
 """
 
-from __future__ import annotations
-
 from flaredb.model.ids import PeerId
 from flaredb.store.hibernation.sleep import wake
 from flaredb.store.replicas.peer import Peer

@@ -5,8 +5,6 @@ the table files in, after its first batch, and it reads the file to its end. So 
 and a crash forgets it.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import Engine
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region

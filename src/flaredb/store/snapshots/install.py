@@ -15,8 +15,6 @@ If the file is damaged or lost, the replica keeps its vote and its log, applies 
 for another snapshot. A bad file delays one replica and never stops the process.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 

@@ -6,8 +6,6 @@ cheap, because its rows are read while it is sent. The number of snapshots is li
 files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 

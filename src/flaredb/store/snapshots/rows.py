@@ -3,8 +3,6 @@
 See docs/design/regions.md#snapshots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 from typing import NamedTuple

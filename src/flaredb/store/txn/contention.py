@@ -3,8 +3,6 @@
 See docs/design/deploy.md#traces.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Iterable
 from typing import Any

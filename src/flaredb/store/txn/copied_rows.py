@@ -1,8 +1,6 @@
 """A view of a region's rows that is complete without the region's range records, as a backup needs it
 (docs/design/txn.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 

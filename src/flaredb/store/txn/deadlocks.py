@@ -6,8 +6,6 @@ lost when the first region changes its leader. Then the waits in a deadlock end 
 them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 

@@ -22,8 +22,6 @@ Invariants:
   before any running lease began (reads/leases.py), which ``tick`` keeps.
 """
 
-from __future__ import annotations
-
 from flaredb.model.commands import TxnRead
 from flaredb.store.txn.pd_time import TimestampRequests
 from flaredb.store.txn.read_times import ReadTimes

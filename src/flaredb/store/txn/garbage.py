@@ -18,8 +18,6 @@ A *pass* is the work for one safe point. It has two parts:
 See docs/design/mvcc.md#index.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.engine.base import CF_META, BadBlock, Engine, TooManyDeleted

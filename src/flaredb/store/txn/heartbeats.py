@@ -4,8 +4,6 @@ It may take long to reach the primary's lock: the prewrite of that lock may stil
 wait behind large writes in the log. To take a transaction for alive is always safe, so this is only kept in memory.
 """
 
-from __future__ import annotations
-
 from flaredb.txn.commands import CheckTxnStatus, Cleanup, TxnHeartBeat
 from flaredb.txn.requests import LOCK_TTL_MS_MAX
 

@@ -1,7 +1,5 @@
 """Which of the transactions that contention.py remembers still hold their locks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.engine.base import BadBlock

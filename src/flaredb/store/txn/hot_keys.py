@@ -4,8 +4,6 @@ Each is decided on the rows that those before it will leave. That is safe becaus
 at all. A command that would write nothing keeps waiting for its latch, since its response would not wait for the entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import takewhile
 from typing import Any

@@ -1,7 +1,5 @@
 """Takes the commands of transactions into their region."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import BadBlock, TooManyDeleted
 from flaredb.model.commands import Request, TxnWrite
 from flaredb.store.footprints import footprint_of

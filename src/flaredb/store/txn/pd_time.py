@@ -6,8 +6,6 @@ is repeated whoever wanted it. A response also has PD's GC safe point and signin
 have asked for a brief one.
 """
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.store.messages import AskTimestamp
 from flaredb.store.replicas.peer import Peer

@@ -6,8 +6,6 @@ commit was refused for that reason, readers wait for it instead. Declining a pus
 in memory.
 """
 
-from __future__ import annotations
-
 from flaredb.txn.answers import CommitAnswer, CommitTsExpired
 from flaredb.txn.commands import MAX_TS, CheckTxnStatus
 

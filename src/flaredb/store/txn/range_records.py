@@ -4,8 +4,6 @@ They begin as a list in one row, the only form of 0.4. Once they are fragmented,
 record has a row of its own behind it. See docs/design/txn.md#ranges.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 
 from flaredb.engine.base import CF_RAFT, Reader, WriteBatch

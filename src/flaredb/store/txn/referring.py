@@ -3,8 +3,6 @@
 See docs/design/txn.md#outcomes.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import TooManyDeleted
 from flaredb.model.commands import Operation, Request, TxnDelete, TxnWrite
 from flaredb.model.errors import StaleCommand

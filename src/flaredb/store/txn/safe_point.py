@@ -5,8 +5,6 @@ of changes is trimmed, and in the batch that applies a collection or begins to i
 See docs/design/mvcc.md#gc.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.engine.base import CF_META, Reader, WriteBatch

@@ -6,8 +6,6 @@ step has bytes left, and keep what it has read while any memory is left. Otherwi
 without its latches. Two commands can exceed the limits: the one that reaches them, and the waiter whose turn it is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from flaredb.model.commands import Client, Request, TxnWrite

@@ -1,7 +1,5 @@
 """Finds cycles of transactions that wait for each other, and so would wait for ever."""
 
-from __future__ import annotations
-
 from flaredb.wire.peers.messages import Wait
 
 EDGE_MS = 2_000

@@ -7,8 +7,6 @@ may have prewritten other keys waits only for the prewritten lock of an older on
 at once. See docs/design/txn.md#waits.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.commands import Request, TxnWrite

@@ -1,8 +1,6 @@
 """What watches and range records need of the entries that every replica applies: transactional writes, splits and
 merges."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.engine.base import WriteBatch

@@ -1,7 +1,5 @@
 """What a watch gets of the recorded changes, or why it cannot get them. Clients in memory run this too."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flaredb.model.region import ranges_overlap

@@ -1,7 +1,5 @@
 """The feeds of one region (txn/feed.py), kept up to date by what is applied. Clients in memory use this too."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import accumulate

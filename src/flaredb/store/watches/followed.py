@@ -1,7 +1,5 @@
 """The regions of a store whose commits are watched, and what all of their feeds share."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from flaredb.model.ids import RegionId

@@ -1,7 +1,5 @@
 """Gives gaps their timestamps (gaps.py)."""
 
-from __future__ import annotations
-
 from flaredb.store.messages import TimestampGranted
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState

@@ -5,8 +5,6 @@ then asks PD for a timestamp: whoever reads at that or later sees the result. So
 timestamps, each of which is safe. Splits, merges and snapshots pass the gaps on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 

@@ -9,8 +9,6 @@ have the same history, and a new leader can go on where the last one stopped. Sp
 A region that is not watched has no History, and its writes cost nothing more.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Protocol

@@ -4,8 +4,6 @@ Positions stay as they are. Both steps raise the version above that of every rec
 keep their order. After a merge, changes of different keys can have the same position.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 

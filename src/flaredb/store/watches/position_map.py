@@ -1,7 +1,5 @@
 """Since when the history of a region is whole, key by key. So what some keys lose does not concern the others."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from heapq import heappop, heappush

@@ -1,7 +1,5 @@
 """The watches of a store that wait for a change (watches/watching.py), found by the keys that change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import field
 

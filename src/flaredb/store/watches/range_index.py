@@ -1,7 +1,5 @@
 """Finds the watched ranges that hold a key."""
 
-from __future__ import annotations
-
 
 class RangeIndex[T]:
     """A value for each range. Most ranges are a prefix or a single key. These are found by their start, so that

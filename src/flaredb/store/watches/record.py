@@ -4,8 +4,6 @@ The leader proposes to start when the first watch asks, and to end when no watch
 kept. Every replica does so at the same entry.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import CF_RAFT, WriteBatch
 from flaredb.model.errors import ServerIsBusy
 from flaredb.model.keys import changes_key, history_range, history_state_key

@@ -4,8 +4,6 @@ It is enough that one of them is up to date, and that is the newest. If it is wo
 be dead or frozen, so ever more of the others are woken.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.model.commands import Request

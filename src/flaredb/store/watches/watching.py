@@ -8,8 +8,6 @@ that the history no longer has is told so.
 Every error is harmless, because the client repeats the request with the same position, elsewhere if need be.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

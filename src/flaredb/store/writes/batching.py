@@ -8,8 +8,6 @@ clients send it in the background. So it waits for another command of the region
 followed by a prewrite, of the same client or another. Whoever meets one of its locks ends the wait.
 """
 
-from __future__ import annotations
-
 from flaredb.store.replicas.peer import Peer
 from flaredb.store.state import StoreState
 from flaredb.store.txn.latches import Pending

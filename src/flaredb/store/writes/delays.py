@@ -1,7 +1,5 @@
 """Writes that wait in front of the log: for more of them (batching.py), for a backup (pause.py) or a merge."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

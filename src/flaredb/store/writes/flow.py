@@ -7,8 +7,6 @@ again, and admitted writes keep their latency. Reads are not affected, nor are m
 entries of other leaders.
 """
 
-from __future__ import annotations
-
 from flaredb.engine.base import Engine, Pressure
 from flaredb.model.limits import KIB, MIB
 from flaredb.store.config import BUSY_BACKOFF_MS

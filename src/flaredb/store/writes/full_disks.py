@@ -7,8 +7,6 @@ refuses new data, and the reserves serve for everything else.
 None of this affects safety: a refused write never enters the log, and Raft allows any message to be lost.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 from flaredb.model.commands import (

@@ -6,8 +6,6 @@ Without room the write stays in the region's queue. So do its client's later wri
 If their connection closes they are dropped, because the client may write newer values over its next one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ After a restart it is applied again from the first row. That is possible because
 parts: from the first other operation on, all are applied in one step.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.model.commands import Operation

@@ -9,8 +9,6 @@ If every pause lasted until then, no write was answered in between. So the backu
 before the pause, and none that was sent after it.
 """
 
-from __future__ import annotations
-
 from flaredb.model.ids import RegionId
 from flaredb.model.region import Region
 from flaredb.store.hibernation.hibernated import Hibernated

@@ -1,7 +1,5 @@
 """The rows as they will be once the batch of a step is written."""
 
-from __future__ import annotations
-
 from flaredb.engine.base import Engine, TooManyDeleted
 from flaredb.model.commands import DATA_CFS
 

@@ -4,8 +4,6 @@ Writes may be delayed (batching.py). By the time a raw write is proposed, the re
 since the write was checked. In that case it is checked again (checks.py); it has had no effect so far.
 """
 
-from __future__ import annotations
-
 from flaredb.model.errors import StaleCommand
 from flaredb.store.expiry.timekeeping import depends_on_time
 from flaredb.store.intake import admit, await_clock, await_region

@@ -1,7 +1,5 @@
 """The raw writes of one region that are checked, and not in its log yet."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from flaredb.model.commands import Request

@@ -5,8 +5,6 @@ only on the operations, the rows and the time in the log entry. So compare-and-s
 result everywhere.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Protocol
 

@@ -6,8 +6,6 @@ shrinks with time. A write stops counting soon if the link is not what it waits 
 Regions take turns on a link, so each may use its share of the link even if others have filled the window.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from flaredb.model.commands import Request

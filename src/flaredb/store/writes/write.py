@@ -4,8 +4,6 @@ A write is collected once its request is checked, and proposed at the end of the
 order (applier.py). The client gets its answer from the step in which the leader applies it.
 """
 
-from __future__ import annotations
-
 from flaredb.model.commands import (
     COMPARE_AND_SWAP,
     SWAP_EXPIRING,

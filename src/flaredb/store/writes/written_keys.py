@@ -1,7 +1,5 @@
 """The keys of a raw write that is held back. Its client's later writes of them must not pass it."""
 
-from __future__ import annotations
-
 from flaredb.model.commands import DELETE_RANGE, LongWrite, Write
 
 

@@ -1,7 +1,5 @@
 """Generated protobuf modules; `scripts/gen_proto.py` writes every file here but this one. Do not edit them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf.descriptor_pool import DescriptorPool

@@ -1,7 +1,5 @@
 """Raft's messages between stores: a message with its addresses, and compact forms of the frequent ones."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import msgspec

@@ -7,8 +7,6 @@ own that only compiled code reads and writes. A batch also carries the extra mes
 MessagePack instead of protobuf, because these bytes are encoded and decoded for every write (docs/design/leaders.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The token of a member of PD. Members of 0.11 refuse one without these high bits while rights are on."""
 
-from __future__ import annotations
-
 from random import Random
 
 _TOKENS_ABOVE = (1 << 62) + (1 << 61)

@@ -4,8 +4,6 @@ A receiver skips a tag that it does not know, and fields behind the last one tha
 See docs/design/leaders.md#peer-protocol.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from flaredb.wire.peers.frames import FrameError

@@ -1,7 +1,5 @@
 """Single decisions of the client's transactions, on rows in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """A headless Chromium, driven by the DevTools protocol. Tests that need it are skipped where there is none."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Runs ``flaredb console``, and asks a console for data as its page does."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """The data browser over HTTP: what it shows, its bounds, and whom it refuses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

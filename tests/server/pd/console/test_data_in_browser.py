@@ -1,7 +1,5 @@
 """The data browser in a real browser."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The console in a real browser, on a real cluster. The tests share both."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """Rows of regions with their traffic and replicas."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The console of a real cluster whose keys are all in one region."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import urllib.request

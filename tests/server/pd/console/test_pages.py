@@ -1,7 +1,5 @@
 """The console's files and data over HTTP, as browsers ask for them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

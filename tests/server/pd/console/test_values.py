@@ -1,7 +1,5 @@
 """How the data browser shows values, and divides keys into prefixes."""
 
-from __future__ import annotations
-
 import pytest
 
 from flaredb.server.pd.console.browse.prefixes import name_of, next_level, range_of

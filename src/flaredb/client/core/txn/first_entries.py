@@ -1,7 +1,5 @@
 """Plans that begin a query of an index, or of several prefixes, with a lookup (docs/design/tables.md#lookups)."""
 
-from __future__ import annotations
-
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.operations import TxnOperations
 from flaredb.client.core.txn.reads import index_lookups

@@ -1,7 +1,5 @@
 """Plans that read the ranges of a query with several prefixes together."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Reads a Parquet file, or a folder of them, for ``load`` and ``table import``."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Generator, Iterator

@@ -1,7 +1,5 @@
 """Makes Python values of Arrow arrays. Nested arrays are taken apart, so each rule holds at any depth."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from itertools import islice

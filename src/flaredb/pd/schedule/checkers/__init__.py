@@ -4,8 +4,6 @@ They run in the order of ``CHECKERS``. A change that has begun must end first. A
 leaves the region to the next checker.
 """
 
-from __future__ import annotations
-
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.checkers import joint_state, learner, merge, oversized, replica, room
 from flaredb.pd.schedule.checkers.finding import Checker, Finding, first_actionable

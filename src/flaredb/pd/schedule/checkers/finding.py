@@ -1,7 +1,5 @@
 """The result of a checker."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from flaredb.pd.cluster.region_tree import RegionRecord

@@ -1,7 +1,5 @@
 """Finishes a joint configuration that a failed operator left behind; no other change is possible until then."""
 
-from __future__ import annotations
-
 from flaredb.model.region import PeerRole
 from flaredb.pd.cluster.region_tree import RegionRecord
 from flaredb.pd.schedule.builder import Plan, counts_for_quorum

@@ -4,8 +4,6 @@ voter, or removes it.
 Learners that people added are left alone, unless their store is removed while they are being filled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 
 from flaredb.model.cluster import StoreState

@@ -3,8 +3,6 @@
 Stores choose the size of regions by their own disks. They know neither those of others nor what else fills them.
 """
 
-from __future__ import annotations
-
 from flaredb.model.cluster import NO_SPLITS, StoreState
 from flaredb.model.limits import MIB
 from flaredb.model.orders import SplitPolicy

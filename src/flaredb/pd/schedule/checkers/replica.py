@@ -1,7 +1,5 @@
 """Keeps the wanted number of replicas, on stores that are up and stay, spread by the location labels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flaredb.model.cluster import StoreState

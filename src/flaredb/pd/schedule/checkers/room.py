@@ -1,7 +1,5 @@
 """Moves replicas off stores whose disks are nearly full, as long as the region stays spread as well."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, islice
 

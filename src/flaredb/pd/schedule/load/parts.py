@@ -1,7 +1,5 @@
 """The regions with load as a plan sees them, and what it costs to split one."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import field
 

@@ -1,7 +1,5 @@
 """The parts of a split by load, and which of them can be rejoined: merged again without a copy."""
 
-from __future__ import annotations
-
 from collections import deque
 
 from flaredb.pd.cluster.region_loads import KEPT_MS

@@ -4,8 +4,6 @@ Regions are *slowed* by their bounds if requests span them, one store could serv
 the load for which they were placed. Calls for single keys span nothing, so they slow no region.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby

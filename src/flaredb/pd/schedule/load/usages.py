@@ -4,8 +4,6 @@ A *usage* is the share that is taken of a store's core, or of a pool of cores th
 Throughput can grow until the highest usage is 1.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from flaredb.model.cpu_load import CpuLoad

@@ -1,7 +1,5 @@
 """Balances the number of leaders per store, by the stores' weights, as far as their load allows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

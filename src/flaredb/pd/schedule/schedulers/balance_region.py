@@ -1,7 +1,5 @@
 """Balances the size of the regions on each store, by the stores' weights or the sizes of their disks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from itertools import takewhile

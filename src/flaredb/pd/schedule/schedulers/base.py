@@ -1,7 +1,5 @@
 """The interface of schedulers, and functions that several of them use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import field, replace
 from typing import Any, Protocol

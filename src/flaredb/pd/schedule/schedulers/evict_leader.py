@@ -1,7 +1,5 @@
 """Moves all leaders away from stores that an operator has chosen, for example before maintenance."""
 
-from __future__ import annotations
-
 from flaredb.model.ids import StoreId
 from flaredb.pd.schedule.filters import leader_target_refusal
 from flaredb.pd.schedule.operator import Kind, Priority

@@ -1,7 +1,5 @@
 """The active schedulers. People add, remove and pause them; ``Schedulers.run`` runs those that are due."""
 
-from __future__ import annotations
-
 import difflib
 
 from flaredb.model.ids import StoreId

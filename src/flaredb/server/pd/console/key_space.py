@@ -3,8 +3,6 @@
 A large cluster takes some tens of milliseconds, so every loop lets PD's other work run between its steps.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ It runs in a process of its own, because it asks every store and goes through al
 interpreter's lock meanwhile, and so delay timestamps.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

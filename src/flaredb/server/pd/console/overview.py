@@ -1,7 +1,5 @@
 """The state of the cluster for the console, collected as by ``flaredb top`` while a page is open."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

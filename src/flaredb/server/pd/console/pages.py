@@ -1,7 +1,5 @@
 """Serves the console: its files, from any member of PD, and its data, from the leader."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

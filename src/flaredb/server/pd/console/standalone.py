@@ -3,8 +3,6 @@
 See docs/design/deploy.md#console.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Responses of PD's HTTP API: JSON for results, one line of text for errors."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """The parts of PD's HTTP API about PD itself and the whole cluster (wire facts 5), and its metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

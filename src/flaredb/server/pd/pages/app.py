@@ -1,7 +1,5 @@
 """The HTTP application of PD. Import this module late, in a thread: the HTTP library takes 0.2 s to load."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator
 from difflib import get_close_matches
 from typing import Any

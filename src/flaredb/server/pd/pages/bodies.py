@@ -1,7 +1,5 @@
 """Parses and validates requests to PD's HTTP API. Each error says what to write instead."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Pages that show and change the limits of clients (docs/design/load.md#fair-queue). None of them is in PD."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

@@ -1,7 +1,5 @@
 """Which processes have a wrong clock, as PD's leader sees it."""
 
-from __future__ import annotations
-
 from flaredb.model.clocks import ClusterClock
 from flaredb.pd_member.member import PdMember
 from flaredb.status.facts import WrongClock

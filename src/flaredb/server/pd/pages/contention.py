@@ -1,7 +1,5 @@
 """The most contended keys that the caller may read. Every member answers itself, because it knows who is asking."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -4,8 +4,6 @@ Prometheus joins the lists of all members, and keeps the last list of one that i
 each set of labels, so a target has no label that changes by itself, such as a store's state or id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

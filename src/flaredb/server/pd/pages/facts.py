@@ -1,7 +1,5 @@
 """The page with PD's record of health, which every verdict is based on (docs/design/deploy.md#health)."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterable, Iterator, Sequence

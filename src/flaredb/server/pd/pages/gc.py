@@ -1,7 +1,5 @@
 """Pages about old data: the safe point of garbage collection, the barriers that hold it back, and backups."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The verdict of ``flaredb status`` as a metric of PD's leader, so that alerts have the same definition of health."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """Pages about what keeps garbage collection or the continuous backup behind. They are not in TiKV's PD."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The parts of PD's HTTP API about its members: list, health, removal, priority, and who leads."""
 
-from __future__ import annotations
-
 import asyncio
 
 from aiohttp import web

@@ -3,8 +3,6 @@
 Only the leader knows the cluster. The other members leave its metrics out, so that sums over all members are right.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

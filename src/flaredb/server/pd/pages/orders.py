@@ -1,7 +1,5 @@
 """Pages that change the cluster: operators, schedulers, settings, splitting, scattering; and explanations (why)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

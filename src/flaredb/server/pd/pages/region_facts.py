@@ -1,7 +1,5 @@
 """The regions in PD's record of health. Each pass over them runs in slices, so that it delays no timestamp."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence

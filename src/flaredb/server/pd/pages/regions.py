@@ -1,7 +1,5 @@
 """Pages about regions: all, one, those of a range or a store, the largest, those in an abnormal state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from aiohttp import web

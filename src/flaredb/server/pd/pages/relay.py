@@ -1,7 +1,5 @@
 """Passes HTTP requests on from a follower to PD's leader, so that tools may ask any member."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable

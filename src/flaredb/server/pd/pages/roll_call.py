@@ -1,7 +1,5 @@
 """Holds the roll calls (server/roll_call/) for PD's record of health."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """Pages that show and change stores."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import asdict

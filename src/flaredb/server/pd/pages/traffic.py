@@ -1,7 +1,5 @@
 """Pages about traffic: the hot regions of each store, and what each store has to do."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Transactions that want the same keys: who gives way, and that nobody starves."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A client can die at any step of a commit. Others must find all of the transaction or nothing, and go on."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Requests of transactions that go to many regions, by their keys or by their ranges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from flaredb.client.core.batches import REGIONS_ASKED_FOR, cut, run_each

@@ -1,7 +1,5 @@
 """Refuses a write that the function of run_transaction makes outside its transaction: each retry would repeat it."""
 
-from __future__ import annotations
-
 import sys
 import weakref
 from collections.abc import Iterator

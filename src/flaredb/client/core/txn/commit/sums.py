@@ -6,8 +6,6 @@ counters in key order. So a commit that holds a counter waits for nothing but la
 A counter that the transaction has also read is an ordinary write: it must be unchanged since the snapshot.
 """
 
-from __future__ import annotations
-
 from flaredb.client.core.batches import cut
 from flaredb.client.core.errors import DeadlockError
 from flaredb.client.core.steps import Plan, Wait

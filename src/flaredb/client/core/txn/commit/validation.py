@@ -4,8 +4,6 @@ If all is as it was, the transaction could as well have run at that one moment. 
 check: their prewrite has failed if they changed. The client reads the rest again. See docs/design/txn.md#validation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 
 from flaredb.client.core.deadlines import Deadline

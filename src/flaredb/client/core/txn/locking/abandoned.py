@@ -4,8 +4,6 @@ A commit goes on after its caller has given up, and may retry with new timestamp
 it locks one of its keys, reads one in order to change it, or commits one.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 

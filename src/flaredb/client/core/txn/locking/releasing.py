@@ -1,7 +1,5 @@
 """Removes the pessimistic locks of a transaction that does not commit them."""
 
-from __future__ import annotations
-
 from flaredb.client.core.steps import Background, Plan
 from flaredb.client.core.txn.cluster.regions import Items, ask_first_region, ask_region, run_by_range, run_by_region
 from flaredb.client.core.txn.resolving.locks import CLEANUP_MS

@@ -3,8 +3,6 @@
 What is fetched ahead is no read of the transaction, so a wrong forecast costs time, but causes no conflict.
 """
 
-from __future__ import annotations
-
 from flaredb.client.core.deadlines import Deadline
 from flaredb.client.core.scan_spec import ScanSpec
 from flaredb.client.core.steps import Plan

@@ -1,7 +1,5 @@
 """Gets at one timestamp. They see what had been committed until then, whatever happens meanwhile."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from functools import partial
 from typing import cast

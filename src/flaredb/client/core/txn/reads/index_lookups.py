@@ -6,8 +6,6 @@ A lookup only saves requests. What it cannot tell, because of a lock for example
 reads by plain scans and gets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The timestamps and moments that callers name, for a snapshot of the past or the beginning of a watch."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flaredb.model.timestamps import MICROSECOND_BITS, Offset, first_timestamp

@@ -4,8 +4,6 @@ What a range holds at a timestamp never changes, so these rows stay right throug
 only when the scan takes them. A range with a lock or an error is left to the scan's own requests.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterator
 from copy import copy

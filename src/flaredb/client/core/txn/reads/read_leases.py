@@ -34,8 +34,6 @@ whole phase, because they have nothing else to check.
 No measurement is on record for the window or the range of the jitter. See docs/design/tables.md#read-leases.
 """
 
-from __future__ import annotations
-
 from flaredb.client.core.retry import Moved
 from flaredb.client.core.steps import Background, Plan, Wait
 from flaredb.client.core.txn.cluster.regions import ask_region

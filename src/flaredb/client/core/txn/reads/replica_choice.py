@@ -7,8 +7,6 @@ leader's queueing delay. That is measured as in TCP Vegas: the mean time of a re
 All of this is hints. Any thread may change them, and be interrupted anywhere.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from math import inf

@@ -7,8 +7,6 @@ or a version above the limit. So all that they find is as it was at that moment.
 As in single_reads.py, the result is None after a refusal, and the caller then reads with a timestamp.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads that a transaction does not remember, so that nothing checks or protects them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flaredb.client.core.txn.state.transaction import TxnState

@@ -3,8 +3,6 @@
 A lock may stand for a version that is not written yet. So versions can only be removed up to a time that has no locks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 It finishes the locks that a request is in doubt about, and destroys ranges (docs/design/txn.md#outcomes).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

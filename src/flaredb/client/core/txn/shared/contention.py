@@ -3,8 +3,6 @@
 See docs/design/deploy.md#traces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flaredb.client.core.errors import ConflictError

@@ -1,7 +1,5 @@
 """The open transactions, snapshots and watches of a client, and what locking/keepalive.py knows to keep them alive."""
 
-from __future__ import annotations
-
 from flaredb.client.core.txn.state.transaction import TxnState
 from flaredb.support.lazy_dataclasses import dataclass
 

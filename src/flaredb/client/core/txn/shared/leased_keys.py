@@ -1,7 +1,5 @@
 """The keys that are worth a read lease, and what a client knows of their leases. reads/read_leases.py has the rules."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 KEYS_MAX = 1_024

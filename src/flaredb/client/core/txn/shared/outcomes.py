@@ -1,7 +1,5 @@
 """Remembers how transactions have ended, so that their other locks need no request to the primary."""
 
-from __future__ import annotations
-
 FINISHED_MAX = 2_048
 """Most transactions whose outcome the client remembers. The oldest entry goes first."""
 

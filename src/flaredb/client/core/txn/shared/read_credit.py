@@ -5,8 +5,6 @@ as retries are from a retry budget: a success earns 2, and a failure costs 8. Wi
 and earn 1. So if more than a fifth of the tries fail, as under contention, as few as one read in nine makes one.
 """
 
-from __future__ import annotations
-
 from flaredb.txn.commands import SHORT_READ_ROWS
 
 SUCCESS, FAILURE, SKIPPED = 2, -8, 1

@@ -4,8 +4,6 @@ Rule: a read is like the noted one whose key shares the longest prefix with its 
 a read that is repeated at once is estimated by its own size. A wrong estimate costs one request, and no rows.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from os.path import commonprefix
 

@@ -7,8 +7,6 @@ may know nothing, not even that time has passed. But PD's timestamps show that t
 See docs/design/txn.md#spare-timestamps.
 """
 
-from __future__ import annotations
-
 import os
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A later write of the key takes the place of its add. Reads of the key put the am
 See docs/design/txn.md#adds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 

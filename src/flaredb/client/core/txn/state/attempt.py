@@ -4,8 +4,6 @@ The stores know an attempt by its ``start_ts``. Nothing in it is ever reset: a r
 still clean up after the old one keep that. What the caller is told follows from the attempt alone (``error_for``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What a plan must know of a synchronous caller that a signal handler can interrupt (docs/design/txn.md#attempts)."""
 
-from __future__ import annotations
-
 from flaredb.client.core.txn.state.key_ranges import WriteSet
 
 WRITES_MAX = 1_024

@@ -1,7 +1,5 @@
 """Sets of key ranges. As everywhere in the client, a range is [low, high), and an empty ``high`` means no bound."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain

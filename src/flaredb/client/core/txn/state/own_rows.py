@@ -3,8 +3,6 @@
 Own rows are those that it has written, or has found under its locks. They replace the rows of its snapshot.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple, Protocol

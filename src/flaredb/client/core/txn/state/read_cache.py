@@ -4,8 +4,6 @@ A snapshot never changes, so nothing here is ever invalidated. The cache stands 
 own writes, locked values and the record of what was read all lie above it.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from operator import attrgetter, itemgetter

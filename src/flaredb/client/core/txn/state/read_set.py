@@ -3,8 +3,6 @@
 See docs/design/txn.md#validation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import field
 

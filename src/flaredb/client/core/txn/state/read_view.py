@@ -1,7 +1,5 @@
 """What the reads of a transaction see."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A caller abandons a commit if it gives up, and also if it makes other calls meanwhile, as a signal handler does.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from flaredb.client.core.deadlines import Deadline

@@ -1,7 +1,5 @@
 """The writes of a transaction until its commit. Only its calls change them, so a commit can be retried."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Iterable
 from itertools import islice

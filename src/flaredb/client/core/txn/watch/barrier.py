@@ -1,7 +1,5 @@
 """Keeps garbage collection behind a watch, by the GC barrier of the client's snapshots (locking/keepalive.py)."""
 
-from __future__ import annotations
-
 from flaredb.client.core.steps import Plan
 from flaredb.client.core.txn.locking.keepalive import SHORT_MS, WATCH, keep_alive
 from flaredb.client.core.txn.shared.txn_core import TxnCore

@@ -1,7 +1,5 @@
 """The data browser on PD's port. PD reads with its own access, so it shows data only to those who have as much."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Awaitable, Callable, Mapping
 

@@ -1,7 +1,5 @@
 """Divides keys into prefixes that people recognise: up to a separator, a part of a tuple, or a word."""
 
-from __future__ import annotations
-
 import re
 
 from flaredb.client.core.limits import prefix_end

@@ -1,7 +1,5 @@
 """Answers the data browser's requests as an ordinary client. It only reads, and keeps nothing between requests."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """The one HTTP route of the data browser."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from aiohttp import web

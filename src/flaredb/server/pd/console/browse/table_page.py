@@ -1,7 +1,5 @@
 """Finds the rows of a table, and shows a page of them in columns."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import islice
 from typing import Any

@@ -1,7 +1,5 @@
 """Turns a value into what the browser shows: a short preview, or one part of it as text, JSON or hex."""
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import groupby

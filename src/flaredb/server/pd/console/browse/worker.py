@@ -4,8 +4,6 @@ Each line of standard input is a request and each line of standard output a resp
 response the status, and the body in base64. The process ends with its input, and so with PD.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
