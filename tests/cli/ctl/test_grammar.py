@@ -90,6 +90,8 @@ async def test_what_each_line_orders(ctl: CtlRig) -> None:
     for line, call in ORDERS:
         ran = await ctl.done(*line.split(" "))
         asked = [item for item in ctl.fake.asked if item != ListSchedulers()]
+        if isinstance(call, RemoveStore | Why):  # these also read the facts, which list the operators
+            asked = [item for item in asked if not isinstance(item, ListOperators)]
         assert asked == [call], line
         assert ran.out.endswith("\n"), line
         ctl.fake.asked.clear()
