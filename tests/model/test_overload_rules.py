@@ -43,18 +43,10 @@ def test_the_target_recovers_while_the_loop_keeps_up():
 def test_calls_begin_at_the_rate_of_their_whole_cost_times_a_gain(fullness, calls):
     throttle = Throttle()
     throttle.note_losses(1_000, 100)
-    for _ in range(400):
+    for _ in range(100):
         throttle.credit = 0
         throttle.earn(100, 100, 10, fullness, 100)
     assert throttle.credit == pytest.approx(calls, rel=0.02)
-
-
-def test_calls_do_not_seem_dear_after_a_second_in_which_none_has_begun():
-    throttle = Throttle()
-    for calls in [10] * 400 + [0] * 10:
-        throttle.credit = 0
-        throttle.earn(100, 100, calls, 1, 100)
-    assert throttle.credit > 7
 
 
 @pytest.mark.parametrize(("left_at_ms", "has_no_slack"), [(4_000, True), (20_000, False)])
@@ -70,14 +62,6 @@ def test_waiters_go_by_deadline_and_those_that_lack_time_for_the_rest_of_their_c
         queue.join(name, 0, left_ms, reserve_ms)
     assert queue.overdue(500, 100) == []
     assert taken(queue, 3, 500) == ["hurried", "patient", "long"]
-
-
-def test_a_waiter_that_states_much_time_is_not_overtaken_for_ever():
-    queue = WaitQueue()
-    queue.join("cancelled soon", 0, 30_000, 0)
-    for now_ms in range(10):
-        queue.join(now_ms, now_ms, 1_000, 0)
-    assert taken(queue, 4) == [0, "cancelled soon", 1, 2]
 
 
 def test_a_waiter_is_overdue_only_near_its_deadline_however_long_a_round_was():

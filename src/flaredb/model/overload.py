@@ -6,7 +6,6 @@ All times are in milliseconds.
 
 import math
 from bisect import bisect_left, insort
-from collections import OrderedDict
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -18,9 +17,6 @@ GROWTH, SHRINKAGE = 0.1, 2
 
 MEMORY_MS = 1_000
 """Costs are averages over this time."""
-
-CALL_MEMORIES_MS = MEMORY_MS, 4_000
-"""A whole call costs the lower of two averages. By the short one alone, it would seem dear whenever few begin."""
 
 GAIN_MIN = 1 / 8
 """However long the rounds are, calls begin at this part of the rate at which they are served."""
@@ -45,8 +41,8 @@ class Throttle:
         """No loss counts any more."""
         self.credit = math.inf
         """How many calls may begin now."""
-        self._memories = dict.fromkeys(CALL_MEMORIES_MS, (0.0, 0.0))
-        """Within each: the calls that have begun, and the time that the loop has spent on admitted calls."""
+        self._calls = self._busy_ms = 0.0
+        """Within MEMORY_MS: the calls that have begun, and the time that the loop has spent on admitted calls."""
 
     def note_losses(self, calls: float, places: float) -> None:
         """Lower the target, at which a round has so many places, because the work of so many calls was in vain."""
@@ -71,13 +67,10 @@ class Throttle:
 
         A call costs what the last ones have cost in all, because most of its work comes after its first request.
         """
-        for memory_ms, (earlier_calls, earlier_ms) in self._memories.items():
-            kept = math.exp(-passed_ms / memory_ms)
-            self._memories[memory_ms] = kept * earlier_calls + calls, kept * earlier_ms + busy_ms
-        self.credit = min(self.credit + passed_ms * max(2 - fullness, GAIN_MIN) * self._calls_per_ms(), places)
-
-    def _calls_per_ms(self) -> float:
-        return max((calls + 1) / (busy_ms + 1) for calls, busy_ms in self._memories.values())
+        kept = math.exp(-passed_ms / MEMORY_MS)
+        self._calls, self._busy_ms = kept * self._calls + calls, kept * self._busy_ms + busy_ms
+        earned = passed_ms * max(2 - fullness, GAIN_MIN) * (self._calls + 1) / (self._busy_ms + 1)
+        self.credit = min(self.credit + earned, places)
 
 
 class Waiter[T](NamedTuple):
@@ -99,17 +92,14 @@ _AGE_RANK = attrgetter("age_rank", "number")
 class WaitQueue[T]:
     """Waiters go by their deadlines. That serves a load which fits, but it would serve a flood just too late.
 
-    The oldest gets every second turn, because a caller may have far less time than it states: asyncio.timeout does.
-
-    For each call that ends in vain, one of the newest goes first: in turn the one with the least time, and the one
+    So for each call that ends in vain, one of the newest goes first: in turn the one with the least time, and the one
     with the most. A flood therefore shuts out neither callers who are more hurried, nor those who are more patient.
     """
 
     def __init__(self) -> None:
         self._by_deadline: list[Waiter[T]] = []
         self._by_age: list[Waiter[T]] = []
-        self._by_arrival = OrderedDict[int, Waiter[T]]()
-        self._joined = self._turns = self._newest_taken = self._owed_to_newest = 0
+        self._joined = self._newest_taken = self._owed_to_newest = 0
         self._refused: list[bool] = []
 
     def __len__(self) -> int:
@@ -122,7 +112,6 @@ class WaitQueue[T]:
         waiter = Waiter(ends_ms - reserve_ms, self._joined, ends_ms, left_ms, left_ms - now_ms, item)
         insort(self._by_deadline, waiter)
         insort(self._by_age, waiter, key=_AGE_RANK)
-        self._by_arrival[waiter.number] = waiter
         return waiter
 
     def take_next(self, served_ms: float) -> Waiter[T]:
@@ -131,9 +120,6 @@ class WaitQueue[T]:
             self._owed_to_newest -= 1
             self._newest_taken += 1
             return self.remove(self._by_age[0] if self._newest_taken % 2 else self._by_deadline[-1])
-        self._turns += 1
-        if self._turns % 2 == 0 and (oldest := next(iter(self._by_arrival.values()))).gives_way_ms >= served_ms:
-            return self.remove(oldest)
         return self.remove(self._by_deadline[min(self._given_way(served_ms), len(self) - 1)])
 
     def overdue(self, now_ms: float, takes_ms: float) -> list[Waiter[T]]:
@@ -164,6 +150,5 @@ class WaitQueue[T]:
         """Remove and return a waiter that is to be served."""
         del self._by_deadline[bisect_left(self._by_deadline, waiter[:2])]
         del self._by_age[bisect_left(self._by_age, _AGE_RANK(waiter), key=_AGE_RANK)]
-        del self._by_arrival[waiter.number]
         self._owed_to_newest = min(self._owed_to_newest, len(self))
         return waiter

@@ -1,10 +1,12 @@
 """How plans run in parallel and in the background, whatever does the I/O."""
 
+import asyncio
 from itertools import product
 
 import pytest
 
 from flaredb.client.core.steps import AnyOf, AskTimestamp, Background, Group, Together
+from flaredb.client.runtime.pending import FuturePending
 from flaredb.errors import TimeoutError
 from tests.client.driving import TimedDriver
 
@@ -98,3 +100,15 @@ def test_a_plan_of_a_group_is_in_vain_only_if_the_call_that_waits_for_it_has_lef
     assert not driver.asked[0].has_left()
     answer.cancel()
     assert driver.asked[0].has_left() == is_awaited
+
+
+async def test_a_page_is_in_vain_from_the_cancellation_of_its_wait_until_the_next_one():
+    driver, pending = TimedDriver(), FuturePending(asyncio.get_running_loop())
+    driver.start(part(1, asks=True), pending)
+    for _ in range(2):
+        waiting = asyncio.create_task(pending.result())
+        await asyncio.sleep(0)
+        assert not driver.asked[0].has_left()
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        assert driver.asked[0].has_left()

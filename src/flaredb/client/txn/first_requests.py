@@ -193,8 +193,8 @@ class FirstRequests:
             self._gathered.setdefault(ticket, []).append(run)
 
     def _send_alone(self, ticket: Ticket, run: PlanRun) -> None:
-        self.limit.admitted += 1
-        self.links.send(run.step.route.store_id, _Sent(ticket, run, self.core.now_ms()), run.step.is_limited)
+        self.limit.count(request := _Sent(ticket, run, self.core.now_ms()))
+        self.links.send(run.step.route.store_id, request, run.step.is_limited)
 
     def offer(self, leader: _Leader) -> None:
         """Send a request that the client's loop has room for, unless its store would only refuse it."""

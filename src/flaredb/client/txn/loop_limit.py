@@ -7,18 +7,26 @@ from typing import Any, Protocol
 
 from flaredb.client.core.retry import OWN_OVERLOAD
 from flaredb.client.core.strain import FEW
-from flaredb.client.runtime.plan_driver import PlanDriver
+from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
 from flaredb.model.outcomes import BEHIND_MS, Cause, Refusal
-from flaredb.model.overload import GROWTH, MEMORY_MS, SHRINKAGE, Waiter, WaitQueue
+from flaredb.model.overload import GROWTH, MEMORY_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
 from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 
+COLLAPSED = 2 / 3
+"""A queue costs the loop time too. So it begins only when this part of the calls, or of the transactions, is lost."""
 
-class Held(Protocol):
+
+class Begun(Protocol):
     """A call's first request (first_requests.py)."""
 
     is_single: bool
+    run: PlanRun
+
+
+class Held(Begun, Protocol):
+    """One that can wait."""
 
     def times_ms(self, now_ms: int) -> tuple[int, int]:
         """Its time, and its reserve."""
@@ -46,9 +54,13 @@ class LoopLimit:
         """Transactions begin while fewer requests are in progress. As many single calls may begin in each tick."""
         self._queues = self._singles, self._transactions = WaitQueue[Held](), WaitQueue[Held]()
         self._waiters: dict[Held, tuple[WaitQueue[Held], Waiter[Held]]] = {}
-        self.admitted = self._singles_admitted = 0
+        self._admitted = self._singles_admitted = 0
         """The first requests that were sent since the last tick, and the single calls among them."""
+        self._steps = 0
+        """Those of admitted calls in the last tick. Single calls may begin for a share of them, whatever the window."""
         self._ticked_ms = self._needed_ms = 0
+        self._excess = self._excess_transactions = 0.0
+        """How many more than COLLAPSED have lately been lost."""
         self._lag_ms = 0.0
         """How late the client's own calls have lately made the loop."""
 
@@ -70,34 +82,47 @@ class LoopLimit:
     def tick(self, lag_ms: int) -> None:
         """Follow the loop, whose timer is so late. Call it with each sweep of the links.
 
-        The time from one step of a plan to the next is the client's own, except for the FEW longest such times, which
-        may be other code's. Holding calls back would not shorten those.
+        The time from a step of an admitted call to the next step is that call's, except for the FEW longest such times,
+        which may be other code's. Holding calls back would shorten neither those, nor the work of refusing calls.
         """
         driver, now_ms = self._driver, self._now_ms()
-        steps_ms, lost, driver.lost = driver.steps_ms or [], driver.lost, []
+        steps, lost, driver.lost = driver.steps or [], driver.lost, []
         passed_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
-        own_ms = sum(sorted(end - start for start, end in pairwise(steps_ms))[:-FEW])
+        all_count = self.is_at_rest
+        times_ms = sorted(end - start for (start, run), (end, _) in pairwise(steps) if all_count or run.is_admitted())
+        own_ms, self._steps = sum(times_ms[:-FEW]), len(times_ms)
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         refused = sum(len(queue.take_refused()) for queue in self._queues)
+        has_collapsed = self._has_collapsed(lost, passed_ms)
         if self._lag_ms >= BEHIND_MS:
-            self._note_losses(lost, len(steps_ms))
-            self._window = max(self._window + GROWTH * (self.admitted - refused), FEW)
+            self._note_losses(lost if has_collapsed or not self.is_at_rest else [], len(steps), own_ms)
+            self._window = max(self._window + GROWTH * (self._admitted - refused), FEW)
         elif self._waiters:
-            self._window += 1 + self._window * (1 - self._lag_ms / BEHIND_MS) / FEW
+            self._window += 1 + self._window * (1 - self._lag_ms / BEHIND_MS) * min(passed_ms / ROUND_MS_MAX, 1)
         if self._waiters:
             self._needed_ms = now_ms
             asyncio.get_running_loop().call_soon(self._fill, passed_ms)
             self._links.keep_sweeping()
         elif now_ms >= self._needed_ms + MEMORY_MS:
             self._window = math.inf
-        driver.steps_ms = [now_ms] if lag_ms >= BEHIND_MS or self._lag_ms >= 1 or not self.is_at_rest else None
-        self.admitted = self._singles_admitted = 0
+        driver.steps = [] if lag_ms >= BEHIND_MS or self._lag_ms >= 1 or not self.is_at_rest else None
+        self._admitted = self._singles_admitted = 0
 
-    def _note_losses(self, lost: list[bool], steps: int) -> None:
-        """A single call has wasted only its part of an average call."""
+    def _has_collapsed(self, lost: list[bool], passed_ms: int) -> bool:
+        kept, transactions = math.exp(-2 * passed_ms / MEMORY_MS), self._admitted - self._singles_admitted
+        self._excess = kept * self._excess + len(lost) - COLLAPSED * self._admitted
+        self._excess_transactions = kept * self._excess_transactions + lost.count(False) - COLLAPSED * transactions
+        return max(self._excess, self._excess_transactions) > 1
+
+    def _note_losses(self, lost: list[bool], steps: int, own_ms: int) -> None:
+        """A single call has wasted only its part of an average call.
+
+        The window is at most halved, unless it takes more than that to make a tick as short as a store's longest round.
+        """
         if lost:
-            calls = lost.count(False) + lost.count(True) * min(FEW * (self.admitted + 1) / (steps + 1), 1)
-            self._window, self._needed_ms = min(self._window, self._in_progress()) - SHRINKAGE * calls, self._now_ms()
+            calls = lost.count(False) + lost.count(True) * min(FEW * (self._admitted + 1) / (steps + 1), 1)
+            used, self._needed_ms = min(self._window, max(self._in_progress(), self._singles_admitted)), self._now_ms()
+            self._window = min(max(used - SHRINKAGE * calls, used / 2), used * ROUND_MS_MAX / max(own_ms, 1))
             self._singles.note_losses(lost.count(True))
             self._transactions.note_losses(lost.count(False))
 
@@ -115,11 +140,20 @@ class LoopLimit:
         return sum(link.unanswered for link in self._links.all())
 
     def _room(self, queue: WaitQueue[Held]) -> float:
-        return self._window - (self._singles_admitted if queue is self._singles else self._in_progress())
+        if queue is self._singles:
+            return max(self._window, self._steps / FEW) - self._singles_admitted
+        share = self._window / FEW - (self._admitted - self._singles_admitted) if self._singles else 0
+        return max(self._window - self._in_progress(), share)  # or single calls that wait would shut them out
+
+    def count(self, request: Begun) -> None:
+        """Note a first request that is sent."""
+        self._admitted += 1
+        self._singles_admitted += request.is_single
+        if self._driver.steps is not None:
+            self._driver.steps.append((self._now_ms(), request.run))
 
     def _admit(self, request: Held) -> None:
-        self.admitted += 1
-        self._singles_admitted += request.is_single
+        self.count(request)
         request.send()
 
     def _refuse(self, requests: list[Held], have_left: bool) -> None:
