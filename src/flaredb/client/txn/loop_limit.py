@@ -52,7 +52,8 @@ class LoopLimit:
         self._driver, self._links, self._now_ms = driver, links, driver.core.now_ms
         self._window = math.inf
         """Transactions begin while fewer requests are in progress. As many single calls may begin in each tick."""
-        self._queues = self._singles, self._transactions = WaitQueue[Held](), WaitQueue[Held]()
+        self._singles: WaitQueue[Held] = WaitQueue()
+        self._transactions: WaitQueue[Held] = WaitQueue()
         self._waiters: dict[Held, tuple[WaitQueue[Held], Waiter[Held]]] = {}
         self._admitted = self._singles_admitted = 0
         """The first requests that were sent since the last tick, and the single calls among them."""
@@ -92,7 +93,7 @@ class LoopLimit:
         times_ms = sorted(end - start for (start, run), (end, _) in pairwise(steps) if all_count or run.is_admitted())
         own_ms, self._steps = sum(times_ms[:-FEW]), len(times_ms)
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
-        refused = sum(len(queue.take_refused()) for queue in self._queues)
+        refused = sum(len(queue.take_refused()) for queue in (self._singles, self._transactions))
         has_collapsed = self._has_collapsed(lost, passed_ms)
         if self._lag_ms >= BEHIND_MS:
             self._note_losses(lost if has_collapsed or not self.is_at_rest else [], len(steps), own_ms)
