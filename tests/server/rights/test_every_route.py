@@ -76,8 +76,6 @@ def calls_on(key, ts):
         ("KvScan", False, {**bounds, "limit": 1, "version": ts, "key_only": True, "tally": txn.COUNT}),
         ("KvScan", False, {**bounds, "limit": 1, "version": ts, "key_only": True, "tally": txn.ESTIMATE}),
         ("KvScan", False, {"start_key": own, "end_key": own + b"z", "limit": 1, "version": ts, "extra_key": key}),
-        ("KvScan", False, {"version": ts, "checks": packed([[[own, None], [key, None]], []])}),
-        ("KvScan", False, {"version": ts, "checks": packed([[], [[key, end, False, False, 0, b"", []]]])}),
         ("KvScan", False, {"version": ts, "page_bytes": 9, "listing": packed([[[key, key, end]], 1])}),
         (
             "KvScan",

@@ -41,7 +41,7 @@ def test_pd_hears_of_kills_until_an_orderly_restart():
         for _ in range(3):
             cluster.kill(1)
             cluster.restart(1)
-        assert wait_until(lambda: pd.stores()[0].repeated_exits == 3, HANG_S)
+        assert wait_until(lambda: pd.facts().stores[0].repeated_exits == 3, HANG_S)
         cluster.stop(1)
         cluster.restart(1)
-        assert wait_until(lambda: not pd.stores()[0].repeated_exits, 10)
+        assert wait_until(lambda: not pd.facts().stores[0].repeated_exits, 10)
