@@ -17,6 +17,10 @@ _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 COLLAPSED = 2 / 3
 """A queue costs the loop time too. So it begins only when this part of the calls, or of the transactions, is lost."""
 
+STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
+"""Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
+of any call. Otherwise one would shut the other out."""
+
 
 class Begun(Protocol):
     """A call's first request (first_requests.py)."""
@@ -41,6 +45,11 @@ class Held(Begun, Protocol):
         """See KvCall."""
 
 
+def _has_begun(run: PlanRun, waiting: set[PlanRun]) -> bool:
+    """False if its first request waits here, or has ended without being admitted."""
+    return run.is_admitted() or not (run in waiting or run.has_left() or (run.ticket and run.ticket.is_refused))
+
+
 class LoopLimit:
     """The first requests that wait in one driver. Each is sent or answered exactly once.
 
@@ -57,8 +66,8 @@ class LoopLimit:
         self._waiters: dict[Held, tuple[WaitQueue[Held], Waiter[Held]]] = {}
         self._admitted = self._singles_admitted = 0
         """The first requests that were sent since the last tick, and the single calls among them."""
-        self._steps = 0
-        """Those of admitted calls in the last tick. Single calls may begin for a share of them, whatever the window."""
+        self._singles_min = self._transactions_min = 0.0
+        """So many may begin in this tick."""
         self._ticked_ms = self._needed_ms = 0
         self._excess = self._excess_transactions = 0.0
         """How many more than COLLAPSED have lately been lost."""
@@ -89,15 +98,19 @@ class LoopLimit:
         driver, now_ms = self._driver, self._now_ms()
         steps, lost, driver.lost = driver.steps or [], driver.lost, []
         passed_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
-        all_count = self.is_at_rest
-        times_ms = sorted(end - start for (start, run), (end, _) in pairwise(steps) if all_count or run.is_admitted())
-        own_ms, self._steps = sum(times_ms[:-FEW]), len(times_ms)
+        waiting = {each.run for each in self._waiters}
+        own = [(end - start, run) for (start, run), (end, _) in pairwise(steps) if _has_begun(run, waiting)]
+        own_ms = sum(sorted(took_ms for took_ms, _ in own)[:-FEW])
+        self._singles_min = sum(not (run.ticket and run.ticket.is_single) for _, run in own) / STEPS_PER_SINGLE
+        self._transactions_min = len(own) / STEPS_PER_TRANSACTION
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
-        refused = sum(len(queue.take_refused()) for queue in (self._singles, self._transactions))
+        singles = self._singles_admitted - len(self._singles.take_refused())
+        transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
         has_collapsed = self._has_collapsed(lost, passed_ms)
         if self._lag_ms >= BEHIND_MS:
-            self._note_losses(lost if has_collapsed or not self.is_at_rest else [], len(steps), own_ms)
-            self._window = max(self._window + GROWTH * (self._admitted - refused), FEW)
+            self._note_losses(lost, len(steps), own_ms, has_collapsed)
+            limits_singles = self._singles_admitted + 1 > self._window > self._singles_min
+            self._window = max(self._window + GROWTH * (transactions + singles * limits_singles), FEW)
         elif self._waiters:
             self._window += 1 + self._window * (1 - self._lag_ms / BEHIND_MS) * min(passed_ms / ROUND_MS_MAX, 1)
         if self._waiters:
@@ -115,15 +128,17 @@ class LoopLimit:
         self._excess_transactions = kept * self._excess_transactions + lost.count(False) - COLLAPSED * transactions
         return max(self._excess, self._excess_transactions) > 1
 
-    def _note_losses(self, lost: list[bool], steps: int, own_ms: int) -> None:
+    def _note_losses(self, lost: list[bool], steps: int, own_ms: int, has_collapsed: bool) -> None:
         """A single call has wasted only its part of an average call.
 
-        The window is at most halved, unless it takes more than that to make a tick as short as a store's longest round.
+        The window is at most halved. At a collapse, it first shrinks until a tick lasts no more than ROUND_MS_MAX.
         """
         if lost:
             calls = lost.count(False) + lost.count(True) * min(FEW * (self._admitted + 1) / (steps + 1), 1)
-            used, self._needed_ms = min(self._window, max(self._in_progress(), self._singles_admitted)), self._now_ms()
-            self._window = min(max(used - SHRINKAGE * calls, used / 2), used * ROUND_MS_MAX / max(own_ms, 1))
+            if has_collapsed:
+                used = max(self._in_progress(), self._singles_admitted) if self.is_at_rest else self._window
+                self._window, self._needed_ms = used * min(ROUND_MS_MAX / max(own_ms, 1), 1), self._now_ms()
+            self._window = max(self._window - SHRINKAGE * calls, self._window / 2)
             self._singles.note_losses(lost.count(True))
             self._transactions.note_losses(lost.count(False))
 
@@ -142,9 +157,8 @@ class LoopLimit:
 
     def _room(self, queue: WaitQueue[Held]) -> float:
         if queue is self._singles:
-            return max(self._window, self._steps / FEW) - self._singles_admitted
-        share = self._window / FEW - (self._admitted - self._singles_admitted) if self._singles else 0
-        return max(self._window - self._in_progress(), share)  # or single calls that wait would shut them out
+            return max(self._window, self._singles_min) - self._singles_admitted
+        return max(self._window - self._in_progress(), self._transactions_min - self._admitted + self._singles_admitted)
 
     def count(self, request: Begun) -> None:
         """Note a first request that is sent."""
