@@ -15,6 +15,7 @@ from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Immediate, Plan
+from flaredb.client.core.tickets import is_new_work
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.runtime import forks
@@ -124,7 +125,12 @@ class Client(AsyncCalls):
         future: _Call[T] = _Call(loop=driver.loop)
         future.core = self._core
         driver.start(plan, future)
-        return await future
+        try:
+            return await future
+        except asyncio.CancelledError:
+            if driver.steps and not future.cancelled():  # on a late loop, many are cancelled just after their result
+                driver.lost.append(is_new_work())
+            raise
 
     def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:
         driver = self._connected()
