@@ -94,11 +94,11 @@ async def test_a_request_passes_once_its_call_has_been_admitted_elsewhere():
     await rig.drain()
 
 
-async def test_only_the_long_reads_that_their_own_stream_names_as_in_vain_are_abandoned():
+async def test_only_first_requests_that_their_own_stream_names_as_in_vain_are_abandoned():
     rig = Rig()
     reads = [request_of(stream, number, SCAN, 0) for stream, number in ((rig, 1), (rig, 2), (rig, 3), (Rig(), 1))]
     rig.work.long_reads = lambda: reads
-    rig.work.withdraw(rig, {1: Reason.LATER_IN_VAIN, 2: Reason.BEGUN})
+    rig.work.withdraw(rig, {1: Reason.FIRST_IN_VAIN, 2: Reason.BEGUN, 3: Reason.LATER_IN_VAIN})
     assert [hasattr(each, "is_abandoned") for each in reads] == [True, False, False, False]
 
 

@@ -57,8 +57,6 @@ class AsyncScan(AsyncIterator[Any]):
                 self._rows, self._has_all = self._reversed(found), True
                 if found:
                     return
-        if self._pending is not None and self._pending.has_failed:  # while nobody has waited for it
-            self._pending = None
         pending = None if self._has_all else self._pending or self._begin_page()
         if pending is None:
             raise StopAsyncIteration
