@@ -106,7 +106,7 @@ class LoopLimit:
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
         transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
-        has_collapsed = self._has_collapsed(lost, passed_ms)
+        has_collapsed = self._has_collapsed(lost)
         if self._lag_ms >= BEHIND_MS:
             self._note_losses(lost, len(steps), own_ms, has_collapsed)
             limits_singles = self._singles_admitted + 1 > self._window > self._singles_min
@@ -122,14 +122,15 @@ class LoopLimit:
         driver.steps = [] if lag_ms >= BEHIND_MS or self._lag_ms >= 1 or not self.is_at_rest else None
         self._admitted = self._singles_admitted = 0
 
-    def _has_collapsed(self, lost: list[bool], passed_ms: int) -> bool:
-        kept, transactions = math.exp(-2 * passed_ms / MEMORY_MS), self._admitted - self._singles_admitted
+    def _has_collapsed(self, lost: list[bool]) -> bool:
+        """Losses come in waves that are as long as a few ticks, however late those are."""
+        kept, transactions = 7 / 8, self._admitted - self._singles_admitted
         self._excess = kept * self._excess + len(lost) - COLLAPSED * self._admitted
         self._excess_transactions = kept * self._excess_transactions + lost.count(False) - COLLAPSED * transactions
         return max(self._excess, self._excess_transactions) > 1
 
     def _note_losses(self, lost: list[bool], steps: int, own_ms: int, has_collapsed: bool) -> None:
-        """A single call has wasted only its part of an average call.
+        """A call that is lost at its first request has wasted only its part of an average call.
 
         The window is at most halved. At a collapse, it first shrinks until a tick lasts no more than ROUND_MS_MAX.
         """
