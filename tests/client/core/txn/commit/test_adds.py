@@ -415,12 +415,13 @@ def test_a_scan_that_stops_before_a_counter_has_not_read_it(db, pessimistic, rev
     assert db[b"n"] == b"3"
 
 
-async def test_a_scan_raises_the_error_of_a_page_that_it_has_fetched_ahead():
-    async with AsyncMemoryDatabase() as db:
-        await db.put_many({b"n/%04d" % at: b"text" if at == 3_000 else b"1" for at in range(4_000)})
-        with pytest.raises(RequestRefusedError):  # noqa: PT012
-            async with db.transaction() as txn:
-                await txn.add(b"n/3000", 1)
-                async for _ in txn.scan(prefix=b"n/"):
-                    await asyncio.sleep(0)
-                await txn.put(b"n/3000", b"0")
+def test_a_scan_raises_the_error_of_a_page_that_it_has_fetched_ahead(shared_cluster):
+    with flaredb.open(shared_cluster.url) as db:
+        db.put_many({b"ahead/%04d" % at: b"text" if at == 3_000 else b"1" for at in range(6_000)})
+        with pytest.raises(RequestRefusedError), db.transaction() as txn:  # noqa: PT012
+            txn.add(b"ahead/3000", 1)
+            for _ in (rows := txn.scan(prefix=b"ahead/")):
+                if not rows._rows and rows._pending:
+                    with contextlib.suppress(RequestRefusedError):
+                        rows._pending.result()  # as if the loop were slower than the store
+            txn.put(b"ahead/3000", b"0")
