@@ -26,14 +26,14 @@ def test_the_newest_is_next_once_for_each_waiter_that_was_cancelled():
     assert [queue.index(queues.choose(KEY, queue, 400)) for _ in range(2)] == [1, 0]
 
 
-def test_a_holder_that_rolls_back_counts_too_but_only_one_in_a_second():
+def test_a_holder_that_rolls_back_counts_too_but_only_one_in_sixteen():
     queues = LockQueues()
-    queue, chosen = [join(queues, now_ms, 60_000) for now_ms in range(100, 109)], []
-    for now_ms in 400, 500, 1_400:
+    queue, chosen = [join(queues, now_ms, 60_000) for now_ms in range(100, 140)], []
+    for now_ms in range(400, 432):
         queues.note_grant(start_ts := queue.pop(0).command.start_ts)
         queues.note_rollback(start_ts, now_ms)
         chosen.append(queues.choose(KEY, queue, now_ms) is queue[-1])
-    assert chosen == [True, False, True]
+    assert chosen == 2 * [*15 * [False], True]
 
 
 def test_a_region_remembers_a_limited_number_of_waiters():
