@@ -125,7 +125,8 @@ class SickRun(Scenario):
             answers = [self._write_at(node, SICK_MS) for node in cluster.stores]
             self._wait(SICK_MS + 1)
             if any(node.blocked_until_us for node in unblocked):
-                self._wait(2 * SICK_MS)  # elections take several syncs
+                self._wait(2 * SICK_MS)  # elections take several syncs, and a split vote as many again
+                self._world.run_until(self._world.now_us + 4 * SICK_MS * MS, lambda: _have_leaders(nodes))
                 continue
             rounds += 1
             if _terms(nodes) != terms or sum(map(len, answers)) < REGIONS:
@@ -217,6 +218,10 @@ def _core(node: StoreNode | PdNode) -> Store:
 
 def _leads(node: StoreNode | PdNode) -> bool:
     return any(replica.is_leader for replica in _core(node).peers.values())
+
+
+def _have_leaders(nodes: list[StoreNode | PdNode]) -> bool:
+    return all(replica.leader_id for node in nodes for replica in _core(node).peers.values())
 
 
 def _terms(nodes: list[StoreNode | PdNode]) -> list[int]:
