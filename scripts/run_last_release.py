@@ -111,6 +111,7 @@ def main(arguments: list[str]) -> int:
     paths = [] if any(each.startswith("tests/") for each in arguments) else plan["tests"]
     plugin = ExpectedFailures(reasons, is_whole_run=bool(paths) and "-k" not in arguments)
     options = ["-q", "-rfE", "--tb=short", "--dist=loadfile", "--continue-on-collection-errors"]
+    options.append("--no-loadscope-reorder")  # recipes that are expected to fail leave leases, whose calls make spans
     with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
         check_out(plan["commit"], Path(directory))
         follow_renames(plan.get("renamed", {}), Path(directory))
