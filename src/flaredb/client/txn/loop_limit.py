@@ -17,6 +17,9 @@ _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 COLLAPSED = 2 / 3
 """A queue costs the loop time too. So it begins only when this part of the calls, or of the transactions, is lost."""
 
+COLLAPSE_TICKS = 8
+"""That part is an average over so many ticks. Losses come in waves of a few ticks, however late those are."""
+
 STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
 """Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
 of any call. Otherwise one would shut the other out."""
@@ -123,8 +126,7 @@ class LoopLimit:
         self._admitted = self._singles_admitted = 0
 
     def _has_collapsed(self, lost: list[bool]) -> bool:
-        """Losses come in waves that are as long as a few ticks, however late those are."""
-        kept, transactions = 7 / 8, self._admitted - self._singles_admitted
+        kept, transactions = 1 - 1 / COLLAPSE_TICKS, self._admitted - self._singles_admitted
         self._excess = kept * self._excess + len(lost) - COLLAPSED * self._admitted
         self._excess_transactions = kept * self._excess_transactions + lost.count(False) - COLLAPSED * transactions
         return max(self._excess, self._excess_transactions) > 1

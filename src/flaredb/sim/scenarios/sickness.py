@@ -125,7 +125,7 @@ class SickRun(Scenario):
             answers = [self._write_at(node, SICK_MS) for node in cluster.stores]
             self._wait(SICK_MS + 1)
             if any(node.blocked_until_us for node in unblocked):
-                self._wait(2 * SICK_MS)  # elections take several syncs, and a split vote as many again
+                self._wait(2 * SICK_MS)  # elections take several syncs, and may need a second term
                 self._world.run_until(self._world.now_us + 4 * SICK_MS * MS, lambda: _have_leaders(nodes))
                 continue
             rounds += 1
