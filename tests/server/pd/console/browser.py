@@ -30,6 +30,11 @@ _FLAGS = (
     "--remote-debugging-port=0",
 )
 
+_AIM = """(window.aim = new AbortController()), addEventListener("click", (event) => {
+    aim.hasHit = Boolean(event.target.closest(%s));
+    aim.hasHit ? aim.abort() : (event.preventDefault(), event.stopPropagation());
+}, {capture: true, signal: aim.signal})"""
+
 
 class PageLeftError(Exception):
     """The browser went to another page before it had responded."""
@@ -93,13 +98,27 @@ class Browser:
                 "Input.dispatchKeyEvent", type=kind, key=key, windowsVirtualKeyCode=code, modifiers=modifiers, **down
             )
 
-    async def click(self, selector: str) -> None:
+    async def middle_of(self, selector: str) -> tuple[float, float]:
+        """Scroll to an element, and return where it is."""
         item = f"document.querySelector({json.dumps(selector)})"
         await self.run(f"{item}.scrollIntoView({{block: 'center'}})")
         middle = "(box => [box.x + box.width / 2, box.y + box.height / 2])"
         x, y = await self.run(f"{middle}({item}.getBoundingClientRect())")
-        for kind in ("mousePressed", "mouseReleased"):
-            await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+        return x, y
+
+    async def mouse(self, kind: str, x: float, y: float) -> None:
+        await self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+    async def click(self, selector: str) -> None:
+        """Aim again if the page has moved meanwhile, as a live one may. A click beside the element has no effect."""
+        async with asyncio.timeout(HANG_S):
+            while True:
+                await self.run(_AIM % json.dumps(selector))
+                x, y = await self.middle_of(selector)
+                await self.mouse("mousePressed", x, y)
+                await self.mouse("mouseReleased", x, y)
+                if not await self._holds("window.aim && (aim.abort(), !aim.hasHit)"):
+                    return
 
     async def look_like(self, width: int, height: int, *, dark: bool = False, phone: bool = False) -> None:
         """Take the size of a screen, and light or dark."""

@@ -119,7 +119,9 @@ async def test_a_split_that_fails_says_so_below_its_button(page: Browser) -> Non
     await page.run("document.querySelector('#map').focus()")
     await page.press("Home")
     await split_chosen(page)
-    await page.until(f"/^Split region [0-9]+ – not done: there is nothing to split/.test({text('aside #outcome.bad')})")
+    await page.until(
+        f"/^Split region [0-9]+ – not done: there is nothing to split/.test({text('#chosen #outcome.bad')})"
+    )
 
 
 async def test_the_keyboard_chooses_and_zooms(page: Browser) -> None:

@@ -39,6 +39,24 @@ async def texts(page, selector):
     return await page.run(f"[...document.querySelectorAll({json.dumps(selector)})].map(each => each.textContent)")
 
 
+@pytest.mark.parametrize("text", ["It is as short.", "It takes many more lines. " * 20], ids=["short", "long"])
+async def test_a_click_on_an_order_survives_an_update_of_its_region(tmp_path, text):
+    keys = await key_space([record(number, 5) for number in (1, 2, 3)], [(b"", [60.0])], 1)
+    keys |= {"until_s": 120, "since_s": 60}
+    pages = {"overview": json_of_view(view(many(), rates=RATES)), "keys": keys, "why": {"text": "Because."}}
+    async with console_of(tmp_path, pages) as page:
+        await page.run("document.querySelector('#map').focus()")
+        await page.press("Home")
+        await page.until("document.querySelector('#chosen').textContent.includes('Because.')")
+        x, y = await page.middle_of("#chosen .buttons button")
+        await page.mouse("mousePressed", x, y)
+        pages["why"] = {"text": text}
+        await page.run("(now => Date.now = () => now() + 10_000)(Date.now), 0")  # so that the explanation is old
+        await page.until(f"document.querySelector('#chosen').textContent.includes('{text}')")
+        await page.mouse("mouseReleased", x, y)
+        assert await texts(page, ".command") == ["flaredb ctl region split 2"]
+
+
 async def test_stores_are_grouped_by_machine(tmp_path):
     overview = json_of_view(view(changed(many(), M2, state="Down", host=NAME), rates=RATES))
     parts = [b"", *(b"%02d" % part for part in range(5, 85, 5))]

@@ -2,7 +2,7 @@
 
 import { ask } from "./data.js";
 import { lead, move, split } from "./orders.js";
-import { byId, count, element, short, size } from "./show.js";
+import { byId, count, element, short, showList, size } from "./show.js";
 
 const EXPLAIN_MS = 10_000;
 const MARKS = { led: "leader", held: "follower", lagging: "follower that is catching up", down: "not responding" };
@@ -23,18 +23,29 @@ export function showChosen(rows, stores, zoom) {
     return;
   }
   shown = state;
-  const panel = byId("chosen");
-  const focused = [...panel.querySelectorAll("button")].indexOf(document.activeElement);
-  panel.replaceChildren(...(rows.length ? describe(rows, region, stores) : introduce()), element("p", { className: "buttons" }));
-  panel.lastChild.append(...(region ? ordersFor(region, rows[0].replicas, stores) : []));
+  const title = region ? `Region ${region}` : count(total(rows, "regions"), "region");
+  const orders = region ? ordersFor(region, rows[0].replicas, stores) : [];
   if (rows.length > 1 || (rows.length && !region)) {
-    panel.lastChild.append(element("button", { onclick: zoom }, "Zoom in"));
+    orders.push(["Zoom in", zoom]);
   }
-  panel.querySelectorAll("button")[focused]?.focus();
+  // The buttons are kept, and stand above the facts, so that an update cannot take one from under the pointer.
+  const [heading, buttons, , facts] = byId("chosen").children;
+  heading.textContent = title;
+  heading.hidden = buttons.hidden = !rows.length;
+  showList(buttons, orders, ([name]) => name, makeButton);
+  facts.replaceChildren(...(rows.length ? describe(rows, region, stores) : introduce()));
+}
+
+function makeButton([name]) {
+  const button = element("button", {}, name);
+  button.show = ([, onclick]) => (button.onclick = onclick);
+  return button;
 }
 
 /** The rows of one region all have the figures of the whole. */
 const distinct = (rows) => rows.filter((row, at) => row.first_id !== rows[at - 1]?.first_id);
+
+const total = (rows, name) => distinct(rows).reduce((sum, row) => sum + row[name], 0);
 
 function introduce() {
   return [
@@ -45,14 +56,13 @@ function introduce() {
 }
 
 function describe(rows, region, stores) {
-  const sum = (name) => distinct(rows).reduce((total, row) => total + row[name], 0);
   const [start, end] = [rows[0].start, rows.at(-1).end];
   const [from, to] = [rows[0].bounds[0], rows.at(-1).bounds[1]];
   const facts = [
     ["From", from || "the lowest key"],
     ["To", to || "the highest key"],
-    ["Region size", `${size(sum("size_bytes"))}, ${count(sum("keys"), "row")}`],
-    ["Region traffic", `${count(sum("reads_per_s"), "row")} read/s, ${short(sum("writes_per_s"))} written/s`],
+    ["Region size", `${size(total(rows, "size_bytes"))}, ${count(total(rows, "keys"), "row")}`],
+    ["Region traffic", `${count(total(rows, "reads_per_s"), "row")} read/s, ${short(total(rows, "writes_per_s"))} written/s`],
   ];
   if (start !== from || end !== to) {
     facts.push(["Selected part", `${start || "the lowest key"} – ${end || "the highest key"}`]);
@@ -62,7 +72,6 @@ function describe(rows, region, stores) {
     facts.push([`Store ${store.id}`, store.machine ? `${MARKS[role]}, on ${store.machine}` : MARKS[role]]);
   }
   return [
-    element("h3", {}, region ? `Region ${region}` : count(sum("regions"), "region")),
     element("dl", {}, ...facts.flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)])),
     element("p", {}, region ? explained.text : ""),
   ];
@@ -79,7 +88,7 @@ function ordersFor(region, replicas, stores) {
   if (targets.some((store) => !held.includes(store))) {
     orders.push(["Move replica", () => move(region, held, leader, targets)]);
   }
-  return orders.map(([name, onclick]) => element("button", { onclick }, name));
+  return orders;
 }
 
 async function explain(region) {

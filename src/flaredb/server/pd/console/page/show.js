@@ -10,7 +10,7 @@ export function element(tag, properties = {}, ...children) {
 export const byId = (id) => document.getElementById(id);
 
 /**
- * Show a list without replacing what is already there, so that the keyboard's focus stays where it is.
+ * Show a list without replacing what is already there, so that the keyboard's focus and a click under way are not lost.
  * `make` makes a child for an item; its `show` method is called with each new version of the item.
  */
 export function showList(parent, items, keyOf, make) {
@@ -22,10 +22,9 @@ export function showList(parent, items, keyOf, make) {
     child.show?.(item);
     shown.set(key, child);
   }
-  const wanted = [...shown.values()];
-  if (wanted.length !== parent.children.length || wanted.some((child, at) => child !== parent.children[at])) {
-    parent.replaceChildren(...wanted);
-  }
+  const wanted = new Set(shown.values());
+  [...parent.children].filter((child) => !wanted.has(child)).forEach((child) => child.remove());
+  [...wanted].forEach((child, at) => child === parent.children[at] || parent.insertBefore(child, parent.children[at] ?? null));
   parent.childrenByKey = shown;
 }
 
