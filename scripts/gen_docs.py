@@ -199,6 +199,8 @@ def cause_rows() -> Iterator[Sequence[str]]:
         where = "no retry: the call fails" if rule.ends else rule.where.value
         if cause in (Cause.PD_UNREACHABLE, Cause.PD_ABSENT, Cause.REGION_UNKNOWN):
             where = "PD again"
+        if cause is Cause.ANSWER_LOST:
+            where += ", or the same if its store says that it is behind"
         if rule.unknown:
             where += "; but a raw write raises `UndeterminedError`, unless it is idempotent"
         causes.setdefault((where, wait), []).append(f"{cause.value}")

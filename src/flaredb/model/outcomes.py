@@ -95,6 +95,8 @@ class ResponseLost:
     reason: str
     progress: str = ""
     """How far the transfer of the request or the response had got, if one was under way."""
+    is_store_behind: bool = False
+    """The store responds to other requests, and says that it is behind. So this is no sign of another leader."""
 
 
 @dataclass(slots=True)

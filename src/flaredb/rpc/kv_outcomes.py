@@ -12,11 +12,11 @@ from flaredb.rpc.errors import RpcError
 from flaredb.wire.http2 import Status
 
 
-def late(store: str, is_sent: bool, progress: str, why: str = "") -> NotSent | ResponseLost:
+def late(store: str, is_sent: bool, progress: str, why: str = "", is_behind: bool = False) -> NotSent | ResponseLost:
     """The outcome of a request for which the client waits no longer."""
     tail = f", and {why}" if why else ""
     if is_sent:
-        return ResponseLost(f"no answer from {store} in time{tail}", progress)
+        return ResponseLost(f"no answer from {store} in time{tail}", progress, is_behind)
     return NotSent(f"{store} did not take the request in time{tail}", Cause.STORE_SLOW, progress)
 
 

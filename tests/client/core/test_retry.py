@@ -111,6 +111,12 @@ def test_a_read_whose_answer_is_lost_goes_to_the_next_replica() -> None:
     assert store_of(step) == 2
 
 
+def test_a_late_answer_of_a_store_that_is_behind_leaves_the_route_to_it() -> None:
+    script = Script(route(R7))
+    read(script)
+    assert store_of(script.skip_waits(script.say(ResponseLost("late", is_store_behind=True)))) == 1
+
+
 def test_a_write_waits_for_its_answer_as_long_as_the_call_may_take() -> None:
     script = Script(route(R7))
     assert write(script, 6_000).due_ms == 6_000

@@ -14,6 +14,7 @@ from flaredb.wire.client_frames import entry
 from flaredb.wire.lazy_context import BatchCommandsRequest
 from flaredb.wire.load_notes import (
     Load,
+    Progress,
     Reason,
     client_note,
     mark,
@@ -102,6 +103,34 @@ async def test_only_first_requests_that_their_own_stream_names_as_in_vain_are_ab
     assert [hasattr(each, "is_abandoned") for each in reads] == [True, False, False, False]
 
 
+@pytest.mark.parametrize("ending", ["a report", "its stream's end", "silence"])
+async def test_transactions_that_run_elsewhere_hold_further_ones_back_until_they_end(ending):
+    rig, other = Rig(), object()
+    rig.work.note_progress(other, Progress(running=1_000))
+    rig.take(new=[1], is_single=False)
+    rig.take(new=[2])
+    while not rig.passed:
+        await asyncio.sleep(0)
+    assert rig.passed == [2]
+    if ending == "a report":
+        rig.work.note_progress(other, Progress(running=0))
+    elif ending == "its stream's end":
+        rig.work.close(other, 0)
+    await rig.drain()
+    assert (rig.passed, rig.refused) == ([2, 1], [])
+
+
+async def test_running_transactions_hold_nothing_back_until_one_is_lost():
+    rig = Rig(has_lost_a_call=False)
+    rig.work.note_progress(rig, Progress(running=1_000))
+    rig.take(begun=range(BURST), new=[900], is_single=False)
+    assert rig.work._window() > 0
+    rig.work._pace.delay_ms = 32
+    rig.work.note_progress(rig, Progress(running=1_000, lost=1))
+    assert rig.work._window() == 0
+    rig.work.close(rig, 0)
+
+
 async def test_the_waiters_of_a_closed_stream_are_dropped():
     rig = Rig()
     rig.take(new=range(3))
@@ -174,7 +203,8 @@ def test_marks_and_notes_are_read_as_they_were_written():
     assert read_mark(field_of(1 << 40, 0, False)) == ((1 << 31) - 1, 0, False)
     assert split_store_note(store_note(Load(64, True)) + b"frame") == (Load(64, True), b"frame")
     named = dict(enumerate(Reason))
-    assert split_client_note(client_note(3, named) + b"frame") == (3, named, b"frame")
+    assert split_client_note(client_note(3, named) + b"frame") == (3, named, None, b"frame")
+    assert split_client_note(client_note(0, named, Progress(7, 1))) == (0, named, Progress(7, 1), b"")
     with pytest.raises(struct.error):
         split_client_note(client_note(0, named)[:-1])
 
@@ -182,4 +212,5 @@ def test_marks_and_notes_are_read_as_they_were_written():
 def test_the_notes_of_0_11_are_understood():
     kept = read_kept()
     assert split_store_note(kept["notes about load", 1, "of a store"][0]) == (Load(300, True), b"frame")
-    assert split_client_note(kept["notes about load", 1, "of a client"][0]) == (3, {8: Reason.FIRST_IN_VAIN}, b"frame")
+    note = kept["notes about load", 1, "of a client"][0]
+    assert split_client_note(note) == (3, {8: Reason.FIRST_IN_VAIN}, None, b"frame")

@@ -43,6 +43,8 @@ class Ticket:
     is_refused: bool = False
     is_deferred: bool = False
     """Its first request was refused, but it has more time than that request had."""
+    store_id: int = 0
+    """The store that has admitted it as a transaction while some store was behind. It is told how that goes on."""
     admitted_ms: int = 0
     """When a store that holds new work back has served it; 0: none has."""
 

@@ -13,7 +13,7 @@ from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
 from flaredb.client.runtime.rescue import RoutedCall
 from flaredb.client.txn.loop_limit import LoopLimit
 from flaredb.client.txn.thinning import Thinning
-from flaredb.model.outcomes import OVERLOADED, Cause, NotSent, Refusal
+from flaredb.model.outcomes import OVERLOADED, Cause, NotSent, Refusal, ResponseLost
 from flaredb.model.overload import RESPONSE_MS, SCANNED_ROWS_MAX
 from flaredb.rpc.kv import KvLinks
 from flaredb.txn.commands import ConditionalWrite, CountKeys, EstimateSize, KvScan, Prewrite
@@ -76,13 +76,20 @@ class FirstRequest(RoutedCall):
 
     def heard(self, outcome: Any) -> Any:
         """Note the outcome, and return the one for the plan. A request that may have had an effect begins its call."""
-        if (type(outcome) is not Refusal and type(outcome) is not NotSent) or outcome.cause in MAYBE_DONE:
+        if _is_served(outcome, self.step.command):
             self.ticket.is_admitted = True
         elif _is_refusal(outcome):
             if self._fresh_ms < self.due_ms and not self.has_left():
                 return _OUTDATED
             self.ticket.is_refused, self.ticket.is_deferred = True, self.due_ms < self.ticket.until_ms
         return outcome
+
+
+def _is_served(outcome: Any, command: object) -> bool:
+    """A read without a response may still be waiting, and its next attempt must not pass the queue."""
+    if type(outcome) is ResponseLost:
+        return type(command).__name__ not in _READS
+    return (type(outcome) is not Refusal and type(outcome) is not NotSent) or outcome.cause in MAYBE_DONE
 
 
 def _is_long(command: object) -> bool:
@@ -96,11 +103,18 @@ def _is_refusal(outcome: Any) -> bool:
 class _Sent(FirstRequest):
     """One that a driver sends, in place of its plan."""
 
-    __slots__ = ("run",)
+    __slots__ = ("_owner", "run")
 
-    def __init__(self, ticket: Ticket, run: PlanRun, now_ms: int) -> None:
-        super().__init__(ticket, run.step, now_ms)
-        self.run, self.method, self.request = run, run.method, run.request
+    def __init__(self, owner: FirstRequests, ticket: Ticket, run: PlanRun) -> None:
+        super().__init__(ticket, run.step, owner.core.now_ms())
+        self._owner, self.run, self.method, self.request = owner, run, run.method, run.request
+
+    def heard(self, outcome: Any) -> Any:
+        ticket, is_first = self.ticket, not self.ticket.is_admitted
+        outcome = super().heard(outcome)
+        if self._owner.links.reports.is_wanted and is_first and ticket.is_admitted and not self.is_single:
+            ticket.store_id = self.step.route.store_id
+        return outcome
 
     def answered(self, outcome: Any) -> None:
         self.run.answered(self.heard(outcome))
@@ -115,11 +129,11 @@ class _Sent(FirstRequest):
 class _Leader(_Sent):
     """One that probably has to wait. The call's other requests follow it, so it holds no locks while it waits."""
 
-    __slots__ = ("_asked_ms", "_owner", "_thinning", "followers")
+    __slots__ = ("_asked_ms", "_thinning", "followers")
 
     def __init__(self, owner: FirstRequests, ticket: Ticket, run: PlanRun) -> None:
-        self._owner, self._asked_ms = owner, owner.core.now_ms()
-        super().__init__(ticket, run, self._asked_ms)
+        super().__init__(owner, ticket, run)
+        self._asked_ms = owner.core.now_ms()
         self.followers: list[PlanRun] = []
         self._thinning: Thinning[_Leader] | None = None
         """The one that has let it pass."""
@@ -193,7 +207,7 @@ class FirstRequests:
             self._gathered.setdefault(ticket, []).append(run)
 
     def _send_alone(self, ticket: Ticket, run: PlanRun) -> None:
-        self.limit.count(request := _Sent(ticket, run, self.core.now_ms()))
+        self.limit.count(request := _Sent(self, ticket, run))
         self.links.send(run.step.route.store_id, request, run.step.is_limited)
 
     def offer(self, leader: _Leader) -> None:
