@@ -228,8 +228,8 @@ def test_a_new_leader_asks_pd_before_a_commit_chooses_its_timestamp() -> None:
     assert rig.read(ts=read_ts) is None
     region = rig.region
     rig.drop = lambda envelope: old.id in (envelope.from_store, envelope.to_store)
-    rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not old and now)
     rig.grants_timestamps = False
+    rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not old and now)
     assert isinstance(rig.call(rig.leader, region, prewrite(start, KEY, try_one_pc=True)), ServerIsBusy)
     rig.grants_timestamps = True
     assert rig.call(rig.leader, region, prewrite(start, KEY, try_one_pc=True)).one_pc_commit_ts > read_ts

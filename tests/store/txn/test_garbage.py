@@ -45,8 +45,11 @@ def test_a_new_leader_asks_for_the_safe_point_before_it_answers_a_read(monkeypat
     before = rig.leader
     rig.run_until(lambda: not any(rig.rows(store, "txn-history") for store in (1, 2, 3)))
     rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
+    rig.grants_timestamps = False
     rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
+    rig.leader.store.read_times.learn(rig.take_ts(), rig.leader.store.now_ms)
     assert rig.leader.store.read_times.safe_point == 0
+    rig.grants_timestamps = True
     assert isinstance(rig.read(ts=old).error, Abort)
 
 

@@ -59,18 +59,30 @@ def test_the_first_commit_of_a_leader_outlasts_a_lost_request():
     rig.put(KEY)
     before = rig.leader
     rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
+    rig.grants_timestamps = False
     rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
     rig.leader.store.read_times.learn(rig.take_ts(), rig.leader.store.now_ms)
-    rig.grants_timestamps = False
     waiting = rig.ask(prewrite(rig.take_ts(), KEY, try_one_pc=True))
     rig.run_until(lambda: rig.unanswered)
     rig.grants_timestamps = True
     assert rig.answered(waiting).one_pc_commit_ts
 
 
+def test_a_new_leader_asks_pd_before_its_first_read_comes():
+    rig = LossyRig()
+    rig.put(KEY)
+    ts = rig.take_ts()
+    before = rig.leader
+    rig.drop = lambda envelope: before.id in (envelope.from_store, envelope.to_store)
+    rig.leader = rig.run_until(lambda: (now := rig.leader_of(1)) is not before and now)
+    rig.run_for(20)
+    rig.grants_timestamps = False
+    assert rig.read(KEY, ts) == b"v"
+
+
 def test_a_response_from_before_a_read_does_not_refuse_its_timestamp():
     rig = LossyRig()
-    rig.grants_timestamps = False
+    rig.grants_timestamps = rig.signs = False
     old_ts = rig.take_ts()
     rig.ask(TxnRead(KvGet(KEY, old_ts)))
     rig.run_until(lambda: rig.unanswered)

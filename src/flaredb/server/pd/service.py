@@ -303,11 +303,11 @@ class PdService:
     async def _get_min_ts(self, _: Any, stream: Stream) -> Any:
         self.bounds.note_timestamp(stream)
         response = pdpb_pb2.GetMinTSResponse()
-        stamp = await self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000))
+        calls = m.TakeTimestamps(1, time.time_ns() // 1_000), m.GetGcSafePoint()
+        stamp, safe_point = await asyncio.gather(*map(self._loop.call, calls))  # they share a round of the quorum
         put_timestamp(response.timestamp, stamp)
         if not caller_of(stream).is_client:
-            response.signing_key, response.spare = self._signing_key, stamp.spare
-            response.gc_safe_point = await self._loop.call(m.GetGcSafePoint())
+            response.signing_key, response.spare, response.gc_safe_point = self._signing_key, stamp.spare, safe_point
         return response
 
     def _connected_stores(self) -> list[StoreRecord]:

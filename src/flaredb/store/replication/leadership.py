@@ -64,6 +64,7 @@ def on_soft_state(store: StoreState, peer: Peer) -> None:
             peer.contacts.hear(meta.id, store.now_ms)
         if peer.history is not None:
             peer.history.asked_ms = store.now_ms
+        store.pd_time.request_once(peer)  # now, so that its first request need not wait for PD
         store.report(peer)
     store.note(LEADER_CHANGED, region_id=peer.region.id, leader_id=leader_id, term=peer.term)
 
