@@ -11,8 +11,10 @@ from flaredb.txn import range_records, reads, rows
 from flaredb.txn.commands import KvBatchGet, KvScan, RangeMode, ResolveLock
 from tests.marks import nightly_after
 from tests.store.harness import CONFIG
+from tests.store.hibernation.test_hibernation import SLEEPY_MS, asleep
 from tests.store.ranges.test_merge import merge
 from tests.store.txn.rig import write
+from tests.store.txn.test_garbage import raise_safe_point
 from tests.store.txn.test_ranges import delete_range, filled, lock_range
 
 
@@ -64,7 +66,8 @@ def test_rows_that_a_restore_uncovers_are_not_skipped(monkeypatch):
     assert scan(rig) == [b"k", *found, b"kz"]
 
 
-def test_a_scan_that_outlasts_its_region_hides_no_rows_of_a_later_restore(monkeypatch):
+@pytest.mark.parametrize(("merges", "is_collected"), [(True, False), (True, True), (False, True)])
+def test_a_scan_that_outlasts_its_replica_hides_no_rows_of_a_later_restore(merges, is_collected, monkeypatch):
     monkeypatch.setattr(range_records, "WRITTEN_MAX", 1)
     monkeypatch.setattr(executor, "SLICE_BYTES", 1)
     monkeypatch.setattr(reads, "CHUNK_ROWS", 16)
@@ -72,7 +75,7 @@ def test_a_scan_that_outlasts_its_region_hides_no_rows_of_a_later_restore(monkey
     restored_ts = rig.put(*keys)
     delete_range(rig)
     rig.put(b"k", b"kz")
-    source, _ = rig.split(rig.region, rows.encode_key(b"m"))
+    source = rig.split(rig.region, rows.encode_key(b"m"))[0] if merges else rig.region
     node, slow = rig.await_leader(source.id), Clients()
     assert node is rig.leader
 
@@ -84,7 +87,13 @@ def test_a_scan_that_outlasts_its_region_hides_no_rows_of_a_later_restore(monkey
         stalling.setattr(skipping.SkippingView, "keep", stall)
         token = rig.send(node, source, TxnRead(KvScan(b"k", b"l", 1_000, rig.take_ts())), client=slow)
         rig.run_until(node.store.long_reads)
-    merge(rig, source.id, 1)
+    if merges:
+        merge(rig, source.id, 1)
+    else:
+        rig.run_until(lambda: node.id in asleep(rig), SLEEPY_MS)
+    if is_collected:  # the restore then meets no tombstone
+        raise_safe_point(rig, rig.take_ts())
+        rig.run_until(lambda: node.store.peers[rig.region.id].range_records is None)
     row = rows.encode_version(rows.PUT, restored_ts, 1, restored_ts, b"restored")
     rig.do(Write([(PUT, TXN_LATEST, rows.encode_key(key), row) for key in keys], 5_000))
     assert token not in node.answers

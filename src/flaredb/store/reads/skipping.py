@@ -62,7 +62,7 @@ class SkippingView(RangesView):
         self._engine = engine
         self._engine_view = engine_view
         self._latest = sparse.latest
-        """Once the store forgets its ranges, this read adds none: its replica may be gone, with outdated tombstones."""
+        """Once the store forgets its ranges, this read adds none."""
         self._ts, self._version = ts, max(ts, version)
         self._known = {_LATEST: sparse.latest, _LOCKS: sparse.locks}
         self._is_kept = False

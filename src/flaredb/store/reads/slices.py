@@ -1,7 +1,7 @@
 """Long reads in slices that take about a millisecond each, whatever the size of the rows."""
 
 import sys
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 from typing import Any
 
 from flaredb.engine.base import KEY_SIZE_BYTES_MAX, Engine
@@ -17,6 +17,7 @@ from flaredb.model.commands import (
     TxnRead,
 )
 from flaredb.model.errors import AnswerTooLarge
+from flaredb.model.ids import RegionId
 from flaredb.model.limits import KIB
 from flaredb.model.pages import has_only_values, rows_in_page, size_of_rows
 from flaredb.model.region import Region
@@ -25,9 +26,10 @@ from flaredb.store.expiry.rows import is_expired, without_expired
 from flaredb.store.reads.engine_view import DELETED_MAX, EngineView
 from flaredb.store.reads.skipping import SkippingView
 from flaredb.store.reads.sparse_ranges import SparseRanges
-from flaredb.store.replicas.peer import Peer
+from flaredb.store.replicas.peer import Peer, Replica
 from flaredb.txn.answers import Abort, PairsAnswer
 from flaredb.txn.commands import CountKeys, EstimateSize, KvScan, RangeQuery, ScanLock
+from flaredb.txn.range_records import RangeRecords
 from flaredb.txn.range_view import for_readers
 from flaredb.txn.reads import QuickStep, encoded_bounds, judged_at, read_slices
 from flaredb.wire.crc64 import crc64_xz
@@ -80,6 +82,7 @@ class ReadJob:
     __slots__ = (
         "_config",
         "_engine",
+        "_replicas",
         "_sparse",
         "_wall_ms",
         "engine_view",
@@ -102,6 +105,7 @@ class ReadJob:
         engine: Engine,
         config: StoreConfig,
         sparse: SparseRanges,
+        replicas: Mapping[RegionId, Replica],
         peer: Peer,
         request: Request,
         wall_ms: int,
@@ -110,7 +114,7 @@ class ReadJob:
         self._engine = engine
         self._config = config
         self._wall_ms = wall_ms if peer.stats.has_expiring else 0
-        self._sparse = sparse
+        self._sparse, self._replicas = sparse, replicas
         self.row_bytes = max(SLICE_BYTES // config.scan_slice_rows, 1)
         self.request = request
         self.peer = peer
@@ -164,9 +168,7 @@ class ReadJob:
         view = scanned = None
         if isinstance(asked, KvScan | RangeQuery | ScanLock):
             ts, version = (0, 0) if isinstance(asked, ScanLock) else (judged_at(asked), asked.version)
-            view = SkippingView(
-                self._engine, self.engine_view, self._sparse, ts, lambda: self.peer.range_records, version
-            )
+            view = SkippingView(self._engine, self.engine_view, self._sparse, ts, self._present_records, version)
             scanned = asked.start_key, asked.end_key
         sample = None
         if isinstance(asked, EstimateSize):
@@ -191,6 +193,11 @@ class ReadJob:
                 if view is not None and scanned is not None:
                     view.keep(*encoded_bounds(*scanned, bounds))
                 yield
+
+    def _present_records(self) -> RangeRecords | None:
+        """Those of ``peer`` are outdated once its region has merged, moved or hibernated."""
+        replica = self._replicas.get(self.region.id)
+        return None if replica is None else replica.range_records
 
     def _scan(self, scan: Scan) -> Generator[None]:
         start, end = clip(self.region, scan.start, scan.end)
