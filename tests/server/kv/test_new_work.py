@@ -201,7 +201,8 @@ def test_work_that_cannot_wait_leaves_admitted_calls_half_of_a_round(other_work,
 def test_marks_and_notes_are_read_as_they_were_written():
     assert read_mark(field_of(1_000, 300, True)) == (1_000, 300, True)
     assert read_mark(field_of(1 << 40, 0, False)) == ((1 << 31) - 1, 0, False)
-    assert split_store_note(store_note(Load(64, True)) + b"frame") == (Load(64, True), b"frame")
+    for load in Load(64), Load(64, True), Load(64, True, True):
+        assert split_store_note(store_note(load) + b"frame") == (load, b"frame")
     named = dict(enumerate(Reason))
     assert split_client_note(client_note(3, named) + b"frame") == (3, named, None, b"frame")
     assert split_client_note(client_note(0, named, Progress(7, 1))) == (0, named, Progress(7, 1), b"")

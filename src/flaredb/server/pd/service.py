@@ -303,8 +303,9 @@ class PdService:
     async def _get_min_ts(self, _: Any, stream: Stream) -> Any:
         self.bounds.note_timestamp(stream)
         response = pdpb_pb2.GetMinTSResponse()
-        calls = m.TakeTimestamps(1, time.time_ns() // 1_000), m.GetGcSafePoint()
-        stamp, safe_point = await asyncio.gather(*map(self._loop.call, calls))  # they share a round of the quorum
+        stamp, safe_point = await asyncio.gather(  # they share a round of the quorum
+            self._loop.call(m.TakeTimestamps(1, time.time_ns() // 1_000)), self._loop.call(m.GetGcSafePoint())
+        )
         put_timestamp(response.timestamp, stamp)
         if not caller_of(stream).is_client:
             response.signing_key, response.spare, response.gc_safe_point = self._signing_key, stamp.spare, safe_point
