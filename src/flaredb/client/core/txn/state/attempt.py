@@ -100,6 +100,8 @@ class Attempt(Struct, eq=False):
     beats: int = 0
     next_beat_ms: int = 0
     """How many heartbeats it has sent, and until when the last one makes another needless."""
+    unanswered_ms: int = 0
+    """When it sent the first heartbeat since the last one ended; 0: none is under way."""
 
     prewrite_ttl_ms: int = 0
     """How long their locks last without a heartbeat; 0 before they begin."""
@@ -164,8 +166,13 @@ class Attempt(Struct, eq=False):
         """The keys whose locks need heartbeats."""
         return [key for key in (self.primary, self.range_primary) if key is not None]
 
-    def note_beat(self, next_ms: int) -> None:
+    def note_beat_ended(self) -> None:
+        """Note that a heartbeat has got its outcome."""
+        self.unanswered_ms = 0
+
+    def note_beat(self, now_ms: int, next_ms: int) -> None:
         """Count a heartbeat of its primaries."""
+        self.unanswered_ms = (self.unanswered_ms or now_ms) if self.primaries else 0
         self.beats, self.next_beat_ms = self.beats + 1, next_ms if self.primaries else 0
 
     def begin_prewrite(self, primary: bytes, async_keys: int, ttl_ms: int) -> None:
