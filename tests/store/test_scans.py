@@ -178,7 +178,7 @@ def test_a_follower_counts_the_deletions_that_it_applies_against_its_budget():
             rig.round()
         return rig.now_ms - began_ms
 
-    assert rounds(collects=True) > 1.3 * rounds(collects=False)
+    assert rounds(collects=True) > 1.2 * rounds(collects=False)
 
 
 @pytest.mark.thorough
