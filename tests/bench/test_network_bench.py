@@ -26,7 +26,7 @@ def transfers(options: str) -> list[dict[str, str]]:
     return [dict(zip(names, row, strict=True)) for row in rows]
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_a_value_that_travels_for_two_election_timeouts_is_sent_once_and_causes_no_election() -> None:
     put, get = transfers("--no-etcd --parts put get --mib 8 --mbit 10 --round-trip-ms 40")
     for row in (put, get):

@@ -91,6 +91,7 @@ def programs(tmp_path):
     clocks.sweep()
 
 
+@pytest.mark.nightly
 def test_the_number_of_files_does_not_follow_the_number_of_runs(programs):
     counts = []
     for number in range(20):
@@ -113,6 +114,7 @@ def test_the_raft_log_keeps_no_copy_of_a_last_write_that_follows_the_first_upkee
     assert any(is_log_small() for _ in range(RUNS_MAX))
 
 
+@pytest.mark.nightly
 def test_a_value_that_is_replaced_every_day_takes_room_for_two(programs):
     replace = "db.put(b'report', os.urandom(2 << 20))"
     for _ in range(5):
@@ -120,7 +122,11 @@ def test_a_value_that_is_replaced_every_day_takes_room_for_two(programs):
     programs.run_until(lambda: programs.size_bytes() < 5 * MIB, replace, DAY_S)
 
 
-@pytest.mark.parametrize("later", ["db.get(b'kept')", KILL_ALL], ids=["readers", "killed with their servers"])
+@pytest.mark.parametrize(
+    "later",
+    [pytest.param("db.get(b'kept')", marks=pytest.mark.nightly), KILL_ALL],
+    ids=["readers", "killed with their servers"],
+)
 def test_later_runs_remove_what_was_replaced_deleted_expired_or_left_by_a_killed_program(programs, later):
     programs.run("""
 db.put(b'kept', b'value')

@@ -289,7 +289,7 @@ HOT_KEY_SEED, BUSY_FOLLOWERS_SEED = 240, 6
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(4, [HOT_KEY_SEED, *range(12)]))
+@pytest.mark.parametrize("seed", nightly_after(2, [HOT_KEY_SEED, *range(12)]))
 def test_placement_comes_to_rest(seed):
     comes_to_rest(seed)
 
@@ -313,7 +313,7 @@ def test_a_burst_copies_nothing_and_leaves_no_spread(seed):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(4, range(16)))
+@pytest.mark.parametrize("seed", nightly_after(2, range(16)))
 def test_a_load_does_no_lasting_harm(seed):
     other_work_regains_its_rate(seed)
 
@@ -343,7 +343,7 @@ def test_a_recurring_load_does_no_lasting_harm_on_a_few_stores(seed):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", nightly_after(2, range(8)))
+@pytest.mark.parametrize("seed", nightly_after(1, range(8)))
 @pytest.mark.parametrize("promise", SHORT_PROMISES)
 def test_a_further_promise(promise, seed):
     promise(seed)
@@ -363,7 +363,7 @@ def test_new_stories():
             break
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_the_stories_find_balancers_with_an_estimate_of_their_own(monkeypatch):
     def burdens(view, record, source, target, weight):
         usages = Usages(view)

@@ -116,7 +116,7 @@ def test_a_full_core_is_relieved_within_30_s_and_the_regions_merge_long_after_th
     loaded.cluster.history.check()
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_lasting_load_spreads_over_the_stores_and_then_stays_there():
     loaded = Loaded(2)
     alone = loaded.run(10, loaded.any_key)

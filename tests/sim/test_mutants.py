@@ -29,6 +29,15 @@ ALL += INDEX_MUTANTS + APPLICATION_MUTANTS + FOLLOWER_MUTANTS
 CONTROL_SECONDS = 10
 """The longest run without the bug."""
 
+QUICK = set(FREQUENT) - {
+    "a leader that does not note a follower's gets",
+    "a condition beside a commit under way",
+    "a split whose states come apart",
+    "a read ahead of PD with a false signature",
+    "a change of members applied twice",
+}
+"""The others need many short runs, or long ones."""
+
 
 def _parameter(mutant: Mutant, *marks: pytest.MarkDecorator) -> object:
     return pytest.param(mutant, id=mutant.name, marks=[pytest.mark.soak] if mutant.is_slow else marks)
@@ -36,7 +45,7 @@ def _parameter(mutant: Mutant, *marks: pytest.MarkDecorator) -> object:
 
 @pytest.mark.parametrize(
     "mutant",
-    [_parameter(each, pytest.mark.thorough if each.name in FREQUENT else pytest.mark.nightly) for each in ALL],
+    [_parameter(each, pytest.mark.thorough if each.name in QUICK else pytest.mark.nightly) for each in ALL],
 )
 def test_a_known_bug_is_found(mutant: Mutant) -> None:
     def is_expected(failure: str) -> bool:

@@ -58,7 +58,7 @@ def test_all_seeds_with_transactions_have_ranges():
     )
 
 
-@pytest.mark.thorough
+@pytest.mark.nightly
 def test_all_that_can_happen_to_a_range_does(monkeypatch):
     monkeypatch.setattr(range_records, "WRITTEN_MAX", 2)  # the clients have too few keys to exceed the real limit
     missing = {

@@ -110,7 +110,7 @@ def run_from(scenario, first):
         scenario(seed).run()
 
 
-@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize("bug", nightly_after(0, BUGS))
 def test_drawn_scenarios_find_a_known_bug(bug, monkeypatch):
     patches, scenario, told, first = BUGS[bug]
     for patch in patches:

@@ -14,6 +14,7 @@ from flaredb.status import gather, promise
 from flaredb.status.facts import Reach
 from flaredb.wire.http2 import Status
 from flaredb.wire.roll_call import Report
+from tests.marks import nightly_after
 
 pytestmark = pytest.mark.thorough
 
@@ -99,7 +100,7 @@ def test_it_holds_in_all_layouts(seed):
     RestartGate(seed).run()
 
 
-@pytest.mark.parametrize("bug", BUGS)
+@pytest.mark.parametrize("bug", nightly_after(2, BUGS))
 def test_a_known_bug_is_found(bug, monkeypatch):
     fault, told, *patches = BUGS[bug]
     for patch in patches:
