@@ -19,7 +19,9 @@ ROUTES = {
 }
 
 NOT_MESSAGES = {
-    **because("a note in front of a frame, which formats.py records", "wire.load_notes.Load"),
+    **because(
+        "a note in front of a frame, which formats.py records", "wire.load_notes.Load", "wire.load_notes.Progress"
+    ),
     **because(
         "a base class",
         "wire.peers.messages.ExtraMessage ReplicaNotice",
