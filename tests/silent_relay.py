@@ -15,6 +15,7 @@ class SilentRelay:
         self._gates = []
         self._is_frozen = False
         self._tasks = []
+        self._writers = []
 
     async def __aenter__(self):
         self._server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
@@ -26,6 +27,8 @@ class SilentRelay:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        for writer in self._writers:  # a task that is cancelled before its first step closes nothing
+            writer.transport.abort()
 
     @property
     def has_first_ended(self):
@@ -54,6 +57,10 @@ class SilentRelay:
             gate.set()
 
     def _accept(self, reader, writer):
+        if not self._server.is_serving():
+            writer.transport.abort()
+            return
+        self._writers.append(writer)
         self.connections += 1
         gate = asyncio.Event()
         self._gates.append(gate)
@@ -64,6 +71,7 @@ class SilentRelay:
     async def _relay(self, gate, reader, writer):
         try:
             far_reader, far_writer = await asyncio.open_connection(*self.target.split(":"))
+            self._writers.append(far_writer)
             self._sockets += [each.get_extra_info("socket") for each in (writer, far_writer)]
             await asyncio.gather(self._pass(gate, reader, far_writer), self._pass(gate, far_reader, writer))
         finally:
