@@ -66,6 +66,12 @@ def test_an_idle_region_sends_nothing_and_elects_nobody() -> None:
     assert {peer_of(node).term for node in cluster.live()} == {term}
 
 
+def test_no_deadline_is_kept_for_a_sleeping_region() -> None:
+    cluster = sleeping()
+    cluster.run_for(2 * TICK_MS)
+    assert [node.store.with_deadlines for node in cluster.live()] == [set()] * 3
+
+
 def test_no_region_sleeps_while_its_change_waits_for_the_disk() -> None:
     """PD is to hear of it then, and from a leader that knows who is alive."""
     made = cluster(stores=3)

@@ -62,6 +62,8 @@ class ReplicaTable:
         """Put a hibernating replica in the place of its Peer."""
         self.peers[replica.region.id] = replica
         del self.awake[replica.region.id]
+        if not self.awake:
+            self.awake.clear()  # which frees its table
 
     def wake(self, peer: Peer) -> None:
         """Put a Peer in the place of its hibernating replica."""
