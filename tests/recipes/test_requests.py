@@ -13,6 +13,7 @@ from flaredb._sync.recipes.lease import Lease
 from flaredb.recipes import Cache, Counter, Lock, Queue, RateLimiter, Semaphore
 from flaredb.txn import taking
 from flaredb.txn.clauses import TAKEN_BYTES_MAX
+from flaredb.txn.commands import ConditionalWrite, KvScan
 from tests.client.core.txn.cluster.test_expiry import Clock
 from tests.client.core.txn.commit.test_conditional_writes import (
     LOST,
@@ -204,6 +205,52 @@ def test_the_oldest_job_comes_next_after_a_second_of_races(db, clock, monkeypatc
     clock.now += 0.25 * database_claims.SWEEP_S
     oldest = next(db.scan(prefix=b"q/due/", keys_only=True))
     assert oldest.endswith(worker.claim(0).id)
+
+
+def meanwhile(db, kind, happen):
+    """Let it happen while the next request of that kind is under way."""
+
+    def before(command):
+        if isinstance(command, kind):
+            db.store.before = lambda _command: None
+            happen()
+
+    db.store.before = before
+
+
+def test_the_store_chooses_for_the_other_tasks_of_a_worker_while_one_sweeps(db, clock):
+    backlog(db, 20)
+    worker, sent = busy_worker(db), []
+    clock.now += database_claims.SWEEP_S
+    meanwhile(db, KvScan, lambda: sent.extend(requests_of(db, lambda: numbers(worker, 3))))
+    assert numbers(worker, 1) == [12]
+    assert sent == 3 * ONE_WRITE
+
+
+def test_a_worker_sweeps_again_after_a_sweep_has_failed(db, clock):
+    backlog(db, 20)
+    worker = busy_worker(db)
+    clock.now += database_claims.SWEEP_S
+    meanwhile(db, KvScan, lambda: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        worker.claim(0)
+    clock.now += database_claims.SWEEP_S
+    assert "KvScan" in requests_of(db, lambda: worker.claim(0))
+
+
+def test_the_misses_of_simultaneous_claims_count_as_one(db, monkeypatch):
+    backlog(db, 40)
+    worker = busy_worker(db)
+
+    def claim_with_others(others):
+        if others:
+            meanwhile(db, ConditionalWrite, lambda: claim_with_others(others - 1))
+        worker.claim(0)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(taking, "TAKEN_BYTES_MAX", 0)
+        claim_with_others(6)
+    assert requests_of(db, lambda: worker.claim(0)) == ONE_WRITE
 
 
 def test_the_store_chooses_again_after_a_lull(db):

@@ -1,8 +1,10 @@
 """Generated from recipes/aio/database_claims.py by scripts/gen_sync_calls.py: change that file instead."""
 
 import contextlib
+import math
 import random
 import secrets
+from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple
 
@@ -210,12 +212,11 @@ class DatabaseClaims(DatabaseJobs):
         while True:
             is_sweep = search.start is None and now_s() >= self._sweep_s
             start = search.start or (self._known_head if search.is_idle and now_s() < self._head_s else None)
-            poll = read_once(self._db, partial(self._look, start=start, looks_ahead=looks_ahead))
+            checks = looks_ahead or 0 < self._sweep_s <= now_s()
+            with self._sweeping() if is_sweep else contextlib.nullcontext():
+                poll = read_once(self._db, partial(self._look, start=start, looks_ahead=looks_ahead))
             search.ts, search.seen_s, search.ahead, search.end = poll.ts, now_s(), set(poll.ahead), poll.end
             head, due = poll.head, poll.due
-            checks = looks_ahead or 0 < self._sweep_s <= now_s()
-            if is_sweep:
-                self._sweep_s = now_s() + SWEEP_S
             if head is not None:
                 self._known_head, self._head_s = head, now_s() + HORIZON_S
                 if is_sweep:
@@ -231,6 +232,15 @@ class DatabaseClaims(DatabaseJobs):
                 self._misses, self._polls_left = 0, 1  # an empty queue says nothing of the store's choice
                 return False
             search.start = due[-1] + b"\x00"
+
+    @contextlib.contextmanager
+    def _sweeping(self) -> Iterator[None]:
+        """The other tasks that claim meanwhile must not sweep too, or their polls would slow each other down."""
+        try:
+            self._sweep_s = math.inf
+            yield
+        finally:
+            self._sweep_s = now_s() + SWEEP_S
 
     def _look(self, txn: TxnOperations, start: bytes | None, looks_ahead: bool) -> Plan[_Poll]:
         ts, head = (yield from txn.begin()), None
@@ -255,7 +265,8 @@ class DatabaseClaims(DatabaseJobs):
         self._polls_left -= 1
         if self._polls_left >= 0 or self._position is None or now_s() >= self._sweep_s:
             return False
-        self._misses = 0 if self._ask_store(claims, self._position) else min(self._misses + 1, MISSES_MAX)
+        misses = min(self._misses + 1, MISSES_MAX)  # those of simultaneous claims count as one
+        self._misses = 0 if self._ask_store(claims, self._position) else misses
         self._polls_left = (1 << self._misses >> 1) - 1
         return bool(claims)
 
