@@ -80,6 +80,14 @@ def test_each_call_that_ends_in_vain_lets_a_hurried_or_a_patient_newcomer_pass()
     assert taken(queue, 5, 900) == ["hurried", "patient", 800, 300, 400]
 
 
+def test_a_call_that_is_offered_again_with_little_slack_does_not_pass_a_light_newcomer():
+    queue = WaitQueue()
+    queue.join("light", 0, 1_000, 200)
+    queue.join("offered again", 10, 950, 750)
+    queue.note_losses(1)
+    assert taken(queue, 1, 10) == ["light"]
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_every_waiter_leaves_exactly_once(seed):
     rng, queue, waiting = random.Random(seed), WaitQueue(), {}

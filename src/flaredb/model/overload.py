@@ -82,7 +82,8 @@ class Waiter[T](NamedTuple):
     ends_ms: float
     left_ms: int
     age_rank: float
-    """Lowest for the newest. Less time counts as newer, because it may be what is left of a longer job."""
+    """Lowest for the newest. Less time counts as newer, because it may be what is left of a longer job. So does a
+    smaller reserve, or a flood's calls that are offered again with the rest of their time would pass all others."""
     item: T
 
 
@@ -109,7 +110,7 @@ class WaitQueue[T]:
         """Add a waiter that has ``left_ms``. The rest of its call needs ``reserve_ms`` of that."""
         self._joined += 1
         ends_ms = now_ms + left_ms - min(left_ms / 10, RESPONSE_MS)
-        waiter = Waiter(ends_ms - reserve_ms, self._joined, ends_ms, left_ms, left_ms - now_ms, item)
+        waiter = Waiter(ends_ms - reserve_ms, self._joined, ends_ms, left_ms, left_ms + reserve_ms - now_ms, item)
         insort(self._by_deadline, waiter)
         insort(self._by_age, waiter, key=_AGE_RANK)
         return waiter
