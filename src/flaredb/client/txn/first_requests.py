@@ -16,7 +16,7 @@ from flaredb.client.txn.thinning import Thinning
 from flaredb.model.outcomes import OVERLOADED, Cause, NotSent, Refusal, ResponseLost
 from flaredb.model.overload import RESPONSE_MS, SCANNED_ROWS_MAX
 from flaredb.rpc.kv import KvLinks
-from flaredb.txn.commands import ConditionalWrite, CountKeys, EstimateSize, KvScan, Prewrite
+from flaredb.txn.commands import ConditionalWrite, CountKeys, EstimateSize, KvScan, Prewrite, VersionRead
 from flaredb.txn.times import physical_ms
 from flaredb.wire.load_notes import mark
 
@@ -88,7 +88,7 @@ class FirstRequest(RoutedCall):
 def _is_served(outcome: Any, command: object) -> bool:
     """A read without a response may still be waiting, and its next attempt must not pass the queue."""
     if type(outcome) is ResponseLost:
-        return type(command).__name__ not in _READS
+        return not isinstance(command, VersionRead)
     return (type(outcome) is not Refusal and type(outcome) is not NotSent) or outcome.cause in MAYBE_DONE
 
 
