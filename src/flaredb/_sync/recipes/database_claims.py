@@ -1,7 +1,6 @@
 """Generated from recipes/aio/database_claims.py by scripts/gen_sync_calls.py: change that file instead."""
 
 import contextlib
-import math
 import random
 import secrets
 from collections.abc import Iterator
@@ -237,7 +236,7 @@ class DatabaseClaims(DatabaseJobs):
     def _sweeping(self) -> Iterator[None]:
         """The other tasks that claim meanwhile must not sweep too, or their polls would slow each other down."""
         try:
-            self._sweep_s = math.inf
+            self._sweep_s = now_s() + self._timeout  # a process that is forked meanwhile never sees the end
             yield
         finally:
             self._sweep_s = now_s() + SWEEP_S

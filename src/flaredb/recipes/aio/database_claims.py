@@ -1,7 +1,6 @@
 """How workers find and claim the jobs of database_jobs.py, and move the head (docs/design/tables.md#recipes)."""
 
 import contextlib
-import math
 import random
 import secrets
 from collections.abc import Iterator
@@ -237,7 +236,7 @@ class DatabaseClaims(DatabaseJobs):
     def _sweeping(self) -> Iterator[None]:
         """The other tasks that claim meanwhile must not sweep too, or their polls would slow each other down."""
         try:
-            self._sweep_s = math.inf
+            self._sweep_s = now_s() + self._timeout  # a process that is forked meanwhile never sees the end
             yield
         finally:
             self._sweep_s = now_s() + SWEEP_S
