@@ -80,12 +80,13 @@ def test_each_call_that_ends_in_vain_lets_a_hurried_or_a_patient_newcomer_pass()
     assert taken(queue, 5, 900) == ["hurried", "patient", 800, 300, 400]
 
 
-def test_a_call_that_is_offered_again_with_little_slack_does_not_pass_a_light_newcomer():
+@pytest.mark.parametrize(("now_ms", "first"), [(100, "heavy"), (200, "light"), (800, "heavy")])
+def test_the_newest_goes_first_only_while_the_rest_of_its_call_fits_or_none_does(now_ms, first):
     queue = WaitQueue()
     queue.join("light", 0, 1_000, 200)
-    queue.join("offered again", 10, 950, 750)
+    queue.join("heavy", 10, 950, 750)
     queue.note_losses(1)
-    assert taken(queue, 1, 10) == ["light"]
+    assert taken(queue, 1, now_ms) == [first]
 
 
 @pytest.mark.parametrize("seed", range(5))

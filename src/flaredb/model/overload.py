@@ -82,8 +82,7 @@ class Waiter[T](NamedTuple):
     ends_ms: float
     left_ms: int
     age_rank: float
-    """Lowest for the newest. Less time counts as newer, because it may be what is left of a longer job. So does a
-    smaller reserve, or a flood's calls that are offered again with the rest of their time would pass all others."""
+    """Lowest for the newest. Less time counts as newer, because it may be what is left of a longer job."""
     item: T
 
 
@@ -110,7 +109,7 @@ class WaitQueue[T]:
         """Add a waiter that has ``left_ms``. The rest of its call needs ``reserve_ms`` of that."""
         self._joined += 1
         ends_ms = now_ms + left_ms - min(left_ms / 10, RESPONSE_MS)
-        waiter = Waiter(ends_ms - reserve_ms, self._joined, ends_ms, left_ms, left_ms + reserve_ms - now_ms, item)
+        waiter = Waiter(ends_ms - reserve_ms, self._joined, ends_ms, left_ms, left_ms - now_ms, item)
         insort(self._by_deadline, waiter)
         insort(self._by_age, waiter, key=_AGE_RANK)
         return waiter
@@ -120,8 +119,14 @@ class WaitQueue[T]:
         if self._owed_to_newest:
             self._owed_to_newest -= 1
             self._newest_taken += 1
-            return self.remove(self._by_age[0] if self._newest_taken % 2 else self._by_deadline[-1])
+            return self.remove(self._newest(served_ms) if self._newest_taken % 2 else self._by_deadline[-1])
         return self.remove(self._by_deadline[min(self._given_way(served_ms), len(self) - 1)])
+
+    def _newest(self, served_ms: float) -> Waiter[T]:
+        """Those that have given way go last here too, such as a flood's calls that are offered a second time."""
+        if self._by_deadline[-1].gives_way_ms < served_ms:
+            return self._by_age[0]
+        return next(each for each in self._by_age if each.gives_way_ms >= served_ms)
 
     def overdue(self, now_ms: float, takes_ms: float) -> list[Waiter[T]]:
         """The waiters whose deadline cannot be met if a response takes so long, or a quarter of their time."""
