@@ -113,6 +113,9 @@ class Attempt(Struct, eq=False):
     prewritten: set[bytes] = field(default_factory=set)
     """Keys that are prewritten, or may be."""
 
+    has_response: bool = False
+    """Some prewrite is known to have been carried out."""
+
     async_keys: int = 0
     """Once so many keys are prewritten, it is committed; 0: it is no async commit, or a server has declined that."""
 
@@ -180,8 +183,13 @@ class Attempt(Struct, eq=False):
         self.commit_key = self.primary = primary
         self.async_keys, self.prewrite_ttl_ms, self.next_beat_ms = async_keys, ttl_ms, 0
 
-    def note_prewrite(self, keys: Iterable[bytes], may_have_committed: bool = False) -> None:
-        """Note a prewrite that was carried out, or may be."""
+    def note_prewrite(self, keys: Iterable[bytes]) -> None:
+        """Note a prewrite that was carried out."""
+        self.prewritten.update(keys)
+        self.has_response = True
+
+    def note_unanswered_prewrite(self, keys: Iterable[bytes], may_have_committed: bool) -> None:
+        """Note one that may have been."""
         self.prewritten.update(keys)
         self.is_unanswered |= may_have_committed
 
