@@ -70,14 +70,16 @@ def test_a_waiter_is_overdue_only_near_its_deadline_however_long_a_round_was():
     assert [queue.overdue(*times) for times in ((600, 5_000), (750, 5_000), (900, 10))] == [[], [waiter], []]
 
 
-def test_each_call_that_ends_in_vain_lets_a_hurried_or_a_patient_newcomer_pass():
+@pytest.mark.parametrize("has_left", [False, True])
+def test_each_call_that_ends_in_vain_lets_one_hurried_or_patient_newcomer_pass(has_left):
     queue = WaitQueue()
     flood = [queue.join(now_ms, now_ms, 1_000, 0) for now_ms in range(0, 900, 100)]
     queue.join("hurried", 800, 500, 0)
     queue.join("patient", 100, 5_000, 0)
-    for waiter in flood[:3]:
-        queue.drop(waiter, 900, has_left=False)
-    assert taken(queue, 5, 900) == ["hurried", "patient", 800, 300, 400]
+    for waiter in flood[:2]:
+        queue.drop(waiter, 900, has_left)
+    queue.note_losses(1)
+    assert taken(queue, 5, 900) == ["hurried", "patient", 800, 200, 300]
 
 
 @pytest.mark.parametrize(("now_ms", "first"), [(100, "heavy"), (200, "light"), (800, "heavy")])

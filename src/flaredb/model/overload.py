@@ -21,9 +21,6 @@ MEMORY_MS = 1_000
 GAIN_MIN = 1 / 8
 """However long the rounds are, calls begin at this part of the rate at which they are served."""
 
-NEWEST_FOR_A_LOSS = 4
-"""For each call that was admitted in vain, so many of the newest waiters go first."""
-
 SCANNED_ROWS_MAX = 256
 """A range counts as no more rows than this, because a scan's limit is often far above the rows that it finds."""
 
@@ -94,6 +91,7 @@ class WaitQueue[T]:
 
     So for each call that ends in vain, one of the newest goes first: in turn the one with the least time, and the one
     with the most. A flood therefore shuts out neither callers who are more hurried, nor those who are more patient.
+    With more than one, the others would wait longer after each failure, and workers that fit could fail for ever.
     """
 
     def __init__(self) -> None:
@@ -134,8 +132,8 @@ class WaitQueue[T]:
         return [each for each in late if each.ends_ms < now_ms + min(takes_ms, each.left_ms / 4)]
 
     def drop(self, waiter: Waiter[T], now_ms: float, has_left: bool) -> None:
-        """Remove one that has waited in vain. If its caller ``has_left``, the stated deadlines are also too long."""
-        self._owed_to_newest += 2 if has_left else 1
+        """Remove one that has waited in vain. If its caller ``has_left``, it had less time than it has stated."""
+        self._owed_to_newest += 1
         if (reserve_ms := waiter.ends_ms - waiter.gives_way_ms) or has_left:
             self._refused.append(reserve_ms > 0.75 * (waiter.left_ms - max(waiter.ends_ms - now_ms, 0) * has_left))
         self.remove(waiter)
@@ -146,8 +144,8 @@ class WaitQueue[T]:
         return refused
 
     def note_losses(self, calls: int) -> None:
-        """Note that so many admitted calls have ended in vain, perhaps because they were admitted too late."""
-        self._owed_to_newest = min(self._owed_to_newest + NEWEST_FOR_A_LOSS * calls, len(self))
+        """Note that so many calls have ended in vain elsewhere: after their admission, or without being sent."""
+        self._owed_to_newest = min(self._owed_to_newest + calls, len(self))
 
     def _given_way(self, at_ms: float) -> int:
         return bisect_left(self._by_deadline, (at_ms,))

@@ -131,6 +131,18 @@ async def test_running_transactions_hold_nothing_back_until_one_is_lost():
     rig.work.close(rig, 0)
 
 
+async def test_calls_that_a_client_has_kept_back_count_as_failures_in_the_queue_that_has_last_refused_it():
+    rig = Rig()
+    rig.take(new=range(9))
+    rig.take(new=range(10, 19), is_single=False)
+    rig.work.note_spared(rig, 5)
+    rig.work.withdraw(rig, {0: Reason.FIRST_IN_VAIN})
+    rig.work.note_spared(rig, 3)
+    assert [queue._owed_to_newest for queue in rig.work._queues] == [4, 0, 0]
+    rig.work.close(rig, 0)
+    assert not rig.work._last_refusing
+
+
 async def test_the_waiters_of_a_closed_stream_are_dropped():
     rig = Rig()
     rig.take(new=range(3))

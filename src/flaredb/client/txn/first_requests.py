@@ -264,7 +264,7 @@ class FirstRequests:
         for thinning in list(self._thinnings.values()):
             for leader in [each for each in thinning.spared if each.due_ms <= due_ms or each.has_left()]:
                 del thinning.spared[leader]
-                self.links.count_refusal()
+                self.links.count_refusal(leader.step.route.store_id)
                 leader.answered(_REFUSED)
 
     def waiting_prewrites(self) -> set[int]:

@@ -20,6 +20,9 @@ COLLAPSED = 2 / 3
 COLLAPSE_TICKS = 8
 """That part is an average over so many ticks. Losses come in waves of a few ticks, however late those are."""
 
+NEWEST_FOR_A_LOSS = 4
+"""More than in a store, because this queue ends as soon as it is empty."""
+
 STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
 """Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
 of any call. Otherwise one would shut the other out."""
@@ -142,8 +145,8 @@ class LoopLimit:
                 used = max(self._in_progress(), self._singles_admitted) if self.is_at_rest else self._window
                 self._window, self._needed_ms = used * min(ROUND_MS_MAX / max(own_ms, 1), 1), self._now_ms()
             self._window = max(self._window - SHRINKAGE * calls, self._window / 2)
-            self._singles.note_losses(lost.count(True))
-            self._transactions.note_losses(lost.count(False))
+            self._singles.note_losses(NEWEST_FOR_A_LOSS * lost.count(True))
+            self._transactions.note_losses(NEWEST_FOR_A_LOSS * lost.count(False))
 
     def _fill(self, takes_ms: int) -> None:
         """It runs just after a tick, when the tasks that have got a response have begun their next calls."""
@@ -178,7 +181,7 @@ class LoopLimit:
         for queue, waiter in map(self._waiters.pop, requests):
             queue.drop(waiter, self._now_ms(), have_left)
         for request in requests:
-            self._links.count_refusal()
+            self._links.count_refusal(request.run.step.route.store_id)
             request.answered(_REFUSED)
 
     def waiting(self) -> list[Held]:
