@@ -8,6 +8,7 @@ from flaredb.sim.machines.server import ServerProcess
 from flaredb.sim.system.process import Process
 from flaredb.sim.world import SECOND, Violation
 from flaredb.status.gather import gather
+from flaredb.status.pd_answers import Region
 from flaredb.status.pd_http import Pd, PdRefused
 from flaredb.status.store_pages import ask_store, status_addresses
 from flaredb.status.verdict import judge
@@ -104,10 +105,21 @@ class Maintenance(Process):
                 raise Violation(f"{address}{path} fails on a healthy cluster: {page.why}")
         for region in pd.regions():
             explain(pd, f"/why/region/{region.id}")
-            comparison = self.loop.create_task(_compare(pd.store(region.leader_store_id).address, region.id))
-            self._until("a comparison of replicas", comparison.done)
-            if comparison.result() != "equal":
-                raise Violation(f"the sound replicas of region {region.id} count as {comparison.result()}")
+            if (result := self._compare_at_leader(pd, region)) != "equal":
+                raise Violation(f"the sound replicas of region {region.id} count as {result}")
+
+    def _compare_at_leader(self, pd: Pd, region: Region, attempts: int = 3) -> Any:
+        """PD can move a leader meanwhile, and ``flaredb ctl check`` then asks again too."""
+        comparison = self.loop.create_task(_compare(pd.store(region.leader_store_id).address, region.id))
+        self._until("a comparison of replicas", comparison.done)
+        if attempts == 1 or "is not led here" not in str(comparison.exception()):
+            return comparison.result()
+        self._until("the report of a new leader", lambda: not _has_same_leader(pd, region))
+        return self._compare_at_leader(pd, pd.region_of(region.start_key), attempts - 1)
+
+
+def _has_same_leader(pd: Pd, region: Region) -> bool:
+    return pd.region_of(region.start_key).leader_store_id == region.leader_store_id
 
 
 async def _compare(address: str, region_id: int) -> Any:
