@@ -12,8 +12,9 @@ from flaredb.sim.machines import admission
 from flaredb.sim.machines.cluster import SimCluster
 from flaredb.sim.options import SimOptions
 from flaredb.sim.system.process import Costs
+from flaredb.sim.system.threads import running_loop
 from flaredb.sim.workloads.service import Service
-from flaredb.sim.world import SECOND, World
+from flaredb.sim.world import MS, SECOND, World
 from flaredb.txn.rows import encode_key
 
 SLOW = Costs(callback=20, socket=50, step=300, item=5_000)
@@ -38,6 +39,18 @@ def assert_served(ended):
     """As the promises mean it."""
     failed, calls = len(failures(ended)), len(ended)
     assert failed <= math.ceil(calls / 100), f"{failed} of {calls} calls fail"
+
+
+def orders(rig, reads=2, compute_ms=0, sides=(b"a",), awaits_s=0):
+    async def work(txn):
+        for at in range(reads):
+            await txn.get(b"%b%d" % (sides[min(at, len(sides) - 1)], rig.rng.getrandbits(40)))
+            running_loop().spend(compute_ms * MS)
+        if awaits_s:
+            await asyncio.sleep(awaits_s)
+        await txn.put(b"%b%d" % (sides[-1], rig.rng.getrandbits(40)), b"")
+
+    return lambda db, timeout: db.run_transaction(work, timeout=timeout)
 
 
 class Overload:

@@ -39,6 +39,10 @@ class Need:
 class Ticket:
     """One for a call, a scan, or a transaction with all of its attempts. As a step, it claims a plan's requests."""
 
+    sent_ms: int | None = None
+    """When its first request was sent."""
+    is_followed: bool = False
+    """The client's loop was behind then, so its later requests keep the ticket too."""
     is_admitted: bool = False
     is_refused: bool = False
     is_deferred: bool = False

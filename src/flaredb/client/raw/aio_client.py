@@ -15,7 +15,6 @@ from flaredb.client.core.limits import ClientOptions, Timeout
 from flaredb.client.core.operations import Operations
 from flaredb.client.core.retry import Core
 from flaredb.client.core.steps import Immediate, Plan
-from flaredb.client.core.tickets import is_new_work
 from flaredb.client.options import ConnectOptions, client_options
 from flaredb.client.raw.aio_calls import AsyncCalls
 from flaredb.client.runtime import forks
@@ -124,12 +123,12 @@ class Client(AsyncCalls):
             return cast("T", plan.run())
         future: _Call[T] = _Call(loop=driver.loop)
         future.core = self._core
-        driver.start(plan, future)
+        run = driver.start(plan, future)
         try:
             return await future
         except asyncio.CancelledError:
-            if driver.steps and not future.cancelled():  # on a late loop, many are cancelled just after their result
-                driver.lost.append(is_new_work())
+            if run and driver.steps and not future.cancelled():  # a late loop cancels many just after their result
+                driver.lost.append(run.ticket)
             raise
 
     def _begin[T](self, plan: Plan[T], _timeout: Timeout = None) -> AsyncPending[T]:

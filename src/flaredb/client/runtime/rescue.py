@@ -39,6 +39,8 @@ class RoutedCall(KvCall):
     __slots__ = ("step",)
 
     step: AskStore
+    is_first = False
+    """It has a mark, so an overloaded store may hold it back."""
 
     @property
     def is_extended(self) -> bool:
@@ -80,7 +82,7 @@ class Rescue:
             return
         elapsed_ms, self._elapsed_ms = self._elapsed_ms, 0
         for link in self._links.all():
-            stuck = _stuck_on(link, elapsed_ms)
+            stuck = _stuck_on(link, elapsed_ms, link.store_id in self._links.holding)
             if stuck and link.store_id not in self._asking:
                 self._asking.add(link.store_id)
                 self._background.run("looking for new leaders", self._rescue(link, stuck))
@@ -130,7 +132,8 @@ def _end_tries(link: KvLink) -> None:
     link.abandon({call for call in link.sent() if isinstance(call, RoutedCall) and 0 < call.step.try_ms <= quiet_ms})
 
 
-def _stuck_on(link: KvLink, elapsed_ms: int) -> _Stuck:
+def _stuck_on(link: KvLink, elapsed_ms: int, has_queue: bool = False) -> _Stuck:
+    """A wait for admission does not count. Asking the replicas about each waiter would overload them further."""
     stuck: _Stuck = []
     is_silent, receiving = link.pulse.is_silent, link.receiving()
     for calls, is_sent in ((link.sent(), True), (link.unsent() if is_silent else (), False)):
@@ -141,7 +144,7 @@ def _stuck_on(link: KvLink, elapsed_ms: int) -> _Stuck:
                 continue  # a request of leader_by_replicas
             if call in receiving:
                 continue  # its response is valid, whoever leads by now
-            if not call.method.waits:
+            if not (call.method.waits or (has_queue and not is_silent and call.is_first)):
                 step.waited_ms += elapsed_ms
             is_overdue = step.waited_ms >= min(step.try_ms or OVERDUE_MS, OVERDUE_MS)
             if is_overdue or (is_silent and not (is_sent and step.is_once)):

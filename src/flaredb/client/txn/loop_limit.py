@@ -7,21 +7,14 @@ from typing import Any, Protocol
 
 from flaredb.client.core.retry import OWN_OVERLOAD
 from flaredb.client.core.strain import FEW
+from flaredb.client.core.tickets import Ticket
 from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
+from flaredb.client.txn.loop_history import LoopHistory, is_lost_later
 from flaredb.model.outcomes import BEHIND_MS, Cause, Refusal
 from flaredb.model.overload import GROWTH, MEMORY_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
 from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
-
-COLLAPSED = 2 / 3
-"""A queue costs the loop time too. So it begins only when this part of the calls, or of the transactions, is lost."""
-
-COLLAPSE_TICKS = 8
-"""That part is an average over so many ticks. Losses come in waves of a few ticks, however late those are."""
-
-NEWEST_FOR_A_LOSS = 4
-"""More than in a store, because this queue ends as soon as it is empty."""
 
 STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
 """Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
@@ -33,6 +26,7 @@ class Begun(Protocol):
 
     is_single: bool
     run: PlanRun
+    ticket: Ticket
 
 
 class Held(Begun, Protocol):
@@ -70,13 +64,13 @@ class LoopLimit:
         self._singles: WaitQueue[Held] = WaitQueue()
         self._transactions: WaitQueue[Held] = WaitQueue()
         self._waiters: dict[Held, tuple[WaitQueue[Held], Waiter[Held]]] = {}
-        self._admitted = self._singles_admitted = 0
-        """The first requests that were sent since the last tick, and the single calls among them."""
+        self._admitted = self._singles_admitted = self._opened = 0
+        """The calls that have begun since the last tick, those of one request, and the program's transactions."""
         self._singles_min = self._transactions_min = 0.0
         """So many may begin in this tick."""
-        self._ticked_ms = self._needed_ms = 0
-        self._excess = self._excess_transactions = 0.0
-        """How many more than COLLAPSED have lately been lost."""
+        self._ticked_ms = self._began_ms = self._needed_ms = 0
+        """When the last tick was, when the window began, and when it was last needed."""
+        self._history = LoopHistory()
         self._lag_ms = 0.0
         """How late the client's own calls have lately made the loop."""
 
@@ -112,9 +106,13 @@ class LoopLimit:
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
         transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
-        has_collapsed = self._has_collapsed(lost)
+        has_collapsed = self._history.has_collapsed(lost, self._admitted, self._opened, passed_ms)
+        self._history.note_load(
+            None if driver.steps is None else max(self._in_progress(), self._singles_admitted), now_ms
+        )
         if self._lag_ms >= BEHIND_MS:
-            self._note_losses(lost, len(steps), own_ms, has_collapsed)
+            if lost:
+                self._note_losses(lost, len(steps), has_collapsed)
             limits_singles = self._singles_admitted + 1 > self._window > self._singles_min
             self._window = max(self._window + GROWTH * (transactions + singles * limits_singles), FEW)
         elif self._waiters:
@@ -126,27 +124,24 @@ class LoopLimit:
         elif now_ms >= self._needed_ms + MEMORY_MS:
             self._window = math.inf
         driver.steps = [] if lag_ms >= BEHIND_MS or self._lag_ms >= 1 or not self.is_at_rest else None
-        self._admitted = self._singles_admitted = 0
+        self._admitted = self._singles_admitted = self._opened = 0
 
-    def _has_collapsed(self, lost: list[bool]) -> bool:
-        kept, transactions = 1 - 1 / COLLAPSE_TICKS, self._admitted - self._singles_admitted
-        self._excess = kept * self._excess + len(lost) - COLLAPSED * self._admitted
-        self._excess_transactions = kept * self._excess_transactions + lost.count(False) - COLLAPSED * transactions
-        return max(self._excess, self._excess_transactions) > 1
+    def _note_losses(self, lost: list[Ticket | None], steps: int, has_collapsed: bool) -> None:
+        """Only calls that the window has admitted shrink it further, and at most by half.
 
-    def _note_losses(self, lost: list[bool], steps: int, own_ms: int, has_collapsed: bool) -> None:
-        """A call that is lost at its first request has wasted only its part of an average call.
-
-        The window is at most halved. At a collapse, it first shrinks until a tick lasts no more than ROUND_MS_MAX.
+        A call that is lost at its first request has wasted only its part of an average call.
         """
-        if lost:
-            calls = lost.count(False) + lost.count(True) * min(FEW * (self._admitted + 1) / (steps + 1), 1)
-            if has_collapsed:
-                used = max(self._in_progress(), self._singles_admitted) if self.is_at_rest else self._window
-                self._window, self._needed_ms = used * min(ROUND_MS_MAX / max(own_ms, 1), 1), self._now_ms()
-            self._window = max(self._window - SHRINKAGE * calls, self._window / 2)
-            self._singles.note_losses(NEWEST_FOR_A_LOSS * lost.count(True))
-            self._transactions.note_losses(NEWEST_FOR_A_LOSS * lost.count(False))
+        now_ms = self._now_ms()
+        if self.is_at_rest:
+            self._began_ms = now_ms
+        if has_collapsed:
+            self._window, self._needed_ms = min(self._window, self._history.bearable(lost, now_ms)), now_ms
+        admitted = [each for each in lost if each and (each.sent_ms or 0) > self._began_ms]
+        first = len(admitted) - (later := sum(map(is_lost_later, admitted)))
+        calls = later + first * min(FEW * (self._admitted + 1) / (steps + 1), 1)
+        self._window = max(self._window - SHRINKAGE * calls, self._window / 2)
+        self._singles.note_losses(first)
+        self._transactions.note_losses(later)
 
     def _fill(self, takes_ms: int) -> None:
         """It runs just after a tick, when the tasks that have got a response have begun their next calls."""
@@ -167,9 +162,12 @@ class LoopLimit:
         return max(self._window - self._in_progress(), self._transactions_min - self._admitted + self._singles_admitted)
 
     def count(self, request: Begun) -> None:
-        """Note a first request that is sent."""
-        self._admitted += 1
-        self._singles_admitted += request.is_single
+        """Note a first request that is sent. A call can have several, in parallel or as further attempts."""
+        if (ticket := request.ticket).sent_ms is None:
+            ticket.sent_ms, ticket.is_followed = self._now_ms(), self._driver.steps is not None
+            self._admitted += 1
+            self._singles_admitted += request.is_single
+            self._opened += not request.ticket.is_single
         if self._driver.steps is not None:
             self._driver.steps.append((self._now_ms(), request.run))
 

@@ -296,6 +296,12 @@ class Gate:
         sink.answer(slot, result)
 
 
+def clients_token(request: Request) -> Any:
+    """The token with which a request has arrived. A Gate replaces that of a large one."""
+    token = request.token
+    return token[1][0] if token and type(token[0]) is Gate else token
+
+
 def _is_given_up(request: Request) -> bool:
     sink, slot = request.token
     return bool(sink.is_given_up(slot))

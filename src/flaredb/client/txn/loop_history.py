@@ -1,0 +1,62 @@
+"""Whether a client's event loop has collapsed, and what load it bore before (docs/internals/admission.md).
+
+A lost call is given by its ticket. It has none if it was not new work, or began while the loop kept up.
+"""
+
+import math
+from bisect import bisect_left
+from collections import deque
+
+from flaredb.client.core.strain import FEW
+from flaredb.client.core.tickets import Ticket
+
+COLLAPSED = 0.4
+"""A queue costs the loop time too. So it begins only when this part of the calls, or of the transactions, is lost."""
+
+COLLAPSE_TICKS, COLLAPSE_MS = 8, 2_000
+"""That part is an average over so many ticks, or over this time if that is shorter."""
+
+HEADROOM = 1.5
+"""The requests in progress vary so much around their average while the load stays the same."""
+
+LOADS_MAX = 1_024
+"""A loop that is behind takes over half a minute for so many ticks."""
+
+
+def is_lost_later(ticket: Ticket | None) -> bool:
+    """True if the call was a transaction that had begun."""
+    return ticket is None or (ticket.is_admitted and not ticket.is_single)
+
+
+class LoopHistory:
+    """The recent losses and loads of one loop. Call both methods that note them with each tick."""
+
+    def __init__(self) -> None:
+        self._excess = self._excess_transactions = 0.0
+        """How many more than COLLAPSED have lately been lost."""
+        self._loads = deque[tuple[int, float]](maxlen=LOADS_MAX)
+        """Since the loop fell behind: the time of each tick, and a moving average of the requests in progress."""
+
+    def has_collapsed(self, lost: list[Ticket | None], calls: int, transactions: int, passed_ms: int) -> bool:
+        """Note a tick in which so many calls have begun, and so many transactions among them."""
+        kept, later = min(1 - 1 / COLLAPSE_TICKS, math.exp(-passed_ms / COLLAPSE_MS)), sum(map(is_lost_later, lost))
+        self._excess = kept * self._excess + len(lost) - COLLAPSED * calls
+        self._excess_transactions = kept * self._excess_transactions + later - COLLAPSED * transactions
+        return max(self._excess, self._excess_transactions) > 1
+
+    def note_load(self, requests: int | None, now_ms: int) -> None:
+        """Note the requests in progress. None: the loop keeps up."""
+        if requests is None:
+            self._loads.clear()
+        else:
+            last = self._loads[-1][1] if self._loads else 0
+            self._loads.append((now_ms, last + (requests - last) / FEW))
+
+    def bearable(self, lost: list[Ticket | None], now_ms: int) -> float:
+        """Room for the load that the loop had before the oldest of these calls began, by as long as that has taken.
+
+        After a burst or a stall, that is room for the whole program. A flood had hardly begun then.
+        """
+        began_ms = min((each.sent_ms or now_ms) if each else 0 for each in lost)
+        earlier = bisect_left(self._loads, (began_ms - (now_ms - began_ms),))
+        return HEADROOM * self._loads[earlier - 1][1] if earlier else 0

@@ -1,0 +1,99 @@
+"""A client whose own event loop is full keeps its goodput, and holds back no program that fits."""
+
+import asyncio
+from contextlib import suppress
+from statistics import median
+
+import pytest
+
+from flaredb.client.raw.aio_client import _Call
+from flaredb.sim.system.process import Costs
+from flaredb.sim.system.threads import running_loop
+from flaredb.sim.world import MS
+from tests.promises.overload_rig import Overload, assert_served, failures, orders
+
+pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
+
+
+@pytest.mark.parametrize(("load", "cancels"), [(1.3, False), (3, False), (3, True)])
+def test_a_computing_client_keeps_its_goodput(load, cancels):
+    with Overload(1, Costs()) as rig:
+        ended = rig.offer(orders(rig, reads=4, compute_ms=5), load * 50, 14, cancels=cancels)
+        rig.wait(14)
+        assert rig.goodput(ended, 8) >= 0.75 * 50  # refused calls cost the loop time too
+
+
+def test_a_busy_loop_refuses_nothing_because_another_call_has_a_short_timeout():
+    async def page(db, timeout):
+        try:
+            await db.get(b"a", timeout=timeout)
+        finally:
+            running_loop().spend(60 * MS)
+
+    with Overload(1, Costs()) as rig:
+        rig.cluster.network.slow_down(rig.clients[0].name, "s1", 30 * MS)
+        rig.offer(page, 5, 7, 0.1), rig.offer(page, 2.3, 7, 0.1)
+        carts = rig.offer(orders(rig, reads=4), 100, 7, 2)
+        rig.wait(1)
+        rig.offer(page, 25, 0.5, 0.1)
+        rig.wait(8)
+        assert_served(carts)
+        assert median(each.took_s for each in carts[400:]) < 0.5
+
+
+def test_a_loop_that_other_code_fills_refuses_no_call_because_another_has_failed():
+    async def compute():
+        for _ in range(150):
+            running_loop().spend(40 * MS)
+            await asyncio.sleep(0)
+
+    with Overload(1, Costs()) as rig:
+        rig.clients[0].spawn(compute())
+        ended = rig.offer(orders(rig, reads=1), 100, 5, 3)
+        rig.offer(rig.transfer, 1, 5, 0.2, cancels=True)
+        rig.wait(9)
+        assert_served(ended)
+
+
+def test_a_loop_that_is_behind_holds_nothing_back_while_no_call_is_late():
+    async def compute():
+        for _ in range(100):
+            running_loop().spend(30 * MS)
+            await asyncio.sleep(0)
+
+    with Overload(1, Costs()) as rig:
+        rig.cluster.network.slow_down(rig.clients[0].name, "s1", 200 * MS)
+        rig.clients[0].spawn(compute())
+        ended = rig.offer(orders(rig, reads=1, compute_ms=2), 250, 5, 3)
+        rig.wait(8)
+        assert_served(ended)
+
+
+def test_a_call_that_is_cancelled_just_after_its_result_is_lost_too(monkeypatch):
+    async def read(db):
+        await db.get(b"a")
+        driver, task = db._client._driver, asyncio.current_task()
+        monkeypatch.setattr(_Call, "set_result", lambda *it: (asyncio.Future.set_result(*it), task.cancel()))
+        driver.steps = []
+        with suppress(asyncio.CancelledError):
+            await db.get(b"a")
+        monkeypatch.undo()
+        assert [each.is_single for each in driver.lost] == [True]
+
+    with Overload(1) as rig:
+        rig.run(rig.clients[0], read(rig.clients[0].db))
+
+
+@pytest.mark.parametrize("cancels", [False, True])
+def test_workers_that_fit_and_their_light_neighbours_are_served_again_after_a_burst(cancels):
+    with Overload(1, Costs()) as rig:
+        work = orders(rig, reads=20, compute_ms=4)
+        workers, lights = rig.repeat(work, 36, 26, 4), rig.offer(orders(rig, reads=2), 10, 26, 2, cancels)
+        rig.wait(13)
+        burst = rig.offer(work, 400, 0.1, 4)
+        rig.wait(7)
+        assert len(failures(burst + workers)) > 20
+        workers.clear(), lights.clear()
+        rig.wait(6)
+        assert_served(workers)
+        assert_served(lights)
