@@ -18,7 +18,7 @@ _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 
 STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
 """Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
-of any call. Otherwise one would shut the other out."""
+of single calls. Otherwise one would shut the other out."""
 
 
 class Begun(Protocol):
@@ -46,8 +46,10 @@ class Held(Begun, Protocol):
 
 
 def _has_begun(run: PlanRun, waiting: set[PlanRun]) -> bool:
-    """False if its first request waits here, or has ended without being admitted."""
-    return run.is_admitted() or not (run in waiting or run.has_left() or (run.ticket and run.ticket.is_refused))
+    """False if its first request waits here, was refused, or was not sent before its caller left."""
+    if (ticket := run.ticket) is None or ticket.is_admitted:
+        return True
+    return not (run in waiting or ticket.is_refused or (ticket.sent_ms is None and run.has_left()))
 
 
 class LoopLimit:
@@ -101,8 +103,9 @@ class LoopLimit:
         waiting = {each.run for each in self._waiters}
         own = [(end - start, run) for (start, run), (end, _) in pairwise(steps) if _has_begun(run, waiting)]
         own_ms = sum(sorted(took_ms for took_ms, _ in own)[:-FEW])
-        self._singles_min = sum(not (run.ticket and run.ticket.is_single) for _, run in own) / STEPS_PER_SINGLE
-        self._transactions_min = len(own) / STEPS_PER_TRANSACTION
+        of_singles = sum(bool(run.ticket and run.ticket.is_single) for _, run in own)
+        self._singles_min = (len(own) - of_singles) / STEPS_PER_SINGLE
+        self._transactions_min = of_singles / STEPS_PER_TRANSACTION
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
         transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
@@ -113,8 +116,8 @@ class LoopLimit:
         if self._lag_ms >= BEHIND_MS:
             if lost:
                 self._note_losses(lost, len(steps), has_collapsed)
-            limits_singles = self._singles_admitted + 1 > self._window > self._singles_min
-            self._window = max(self._window + GROWTH * (transactions + singles * limits_singles), FEW)
+            limited = singles if len(self._singles) > len(self._transactions) else transactions
+            self._window = max(self._window + GROWTH * limited, FEW)
         elif self._waiters:
             self._window += 1 + self._window * (1 - self._lag_ms / BEHIND_MS) * min(passed_ms / ROUND_MS_MAX, 1)
         if self._waiters:
