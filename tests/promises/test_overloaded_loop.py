@@ -7,12 +7,15 @@ from statistics import median
 import pytest
 
 from flaredb.client.raw.aio_client import _Call
+from flaredb.sim.scenarios.overload import SENDS_COST_TIME, SLOW_CLIENT
 from flaredb.sim.system.process import Costs
 from flaredb.sim.system.threads import running_loop
-from flaredb.sim.world import MS
+from flaredb.sim.world import MS, SECOND
 from tests.promises.overload_rig import Overload, assert_served, failures, orders
 
 pytestmark = [pytest.mark.thorough, pytest.mark.simulated]
+
+GETS_PER_S = SECOND // SLOW_CLIENT.item
 
 
 @pytest.mark.parametrize(("load", "cancels"), [(1.3, False), (3, False), (3, True)])
@@ -82,6 +85,14 @@ def test_a_call_that_is_cancelled_just_after_its_result_is_lost_too(monkeypatch)
 
     with Overload(1) as rig:
         rig.run(rig.clients[0], read(rig.clients[0].db))
+
+
+def test_a_flood_of_single_calls_cannot_make_each_tick_longer_than_the_last():
+    with Overload(1, Costs(), patches=SENDS_COST_TIME) as rig:
+        rig.clients[0].costs = SLOW_CLIENT
+        ended = rig.offer(rig.get, 5 * GETS_PER_S, 7)
+        rig.wait(7)
+        assert rig.goodput(ended, 3) >= 0.8 * GETS_PER_S
 
 
 @pytest.mark.parametrize("cancels", [False, True])

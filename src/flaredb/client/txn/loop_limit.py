@@ -16,6 +16,10 @@ from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 
+BURST, BURST_MS = 128, 500
+"""After so many single calls, further ones begin for so long, and the rest wait for the next tick. Otherwise each tick
+of a flood could be several times as long as the last, and no loss would be noticed until it has ended."""
+
 STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
 """Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
 of single calls. Otherwise one would shut the other out."""
@@ -70,8 +74,8 @@ class LoopLimit:
         """The calls that have begun since the last tick, those of one request, and the program's transactions."""
         self._singles_min = self._transactions_min = 0.0
         """So many may begin in this tick."""
-        self._ticked_ms = self._began_ms = self._needed_ms = 0
-        """When the last tick was, when the window began, and when it was last needed."""
+        self._ticked_ms = self._burst_ms = self._began_ms = self._needed_ms = 0
+        """When the last tick and the last BURST were, when the window began, and when it was last needed."""
         self._history = LoopHistory()
         self._lag_ms = 0.0
         """How late the client's own calls have lately made the loop."""
@@ -117,7 +121,7 @@ class LoopLimit:
             if lost:
                 self._note_losses(lost, len(steps), has_collapsed)
             limited = singles if len(self._singles) > len(self._transactions) else transactions
-            self._window = max(self._window + GROWTH * limited, FEW)
+            self._window = max(self._window + max(GROWTH * limited, -self._window / 8), FEW)
         elif self._waiters:
             self._window += 1 + self._window * (1 - self._lag_ms / BEHIND_MS) * min(passed_ms / ROUND_MS_MAX, 1)
         if self._waiters:
@@ -170,7 +174,11 @@ class LoopLimit:
             ticket.sent_ms, ticket.is_followed = self._now_ms(), self._driver.steps is not None
             self._admitted += 1
             self._singles_admitted += request.is_single
-            self._opened += not request.ticket.is_single
+            self._opened += not ticket.is_single
+            if request.is_single and self._singles_admitted == BURST:
+                self._burst_ms = ticket.sent_ms
+            elif self._singles_admitted > BURST and ticket.sent_ms >= self._burst_ms + BURST_MS:
+                self._window = min(self._window, self._singles_admitted)
         if self._driver.steps is not None:
             self._driver.steps.append((self._now_ms(), request.run))
 
