@@ -39,8 +39,6 @@ class RoutedCall(KvCall):
     __slots__ = ("step",)
 
     step: AskStore
-    is_first = False
-    """It has a mark, so an overloaded store may hold it back."""
 
     @property
     def is_extended(self) -> bool:
@@ -82,7 +80,7 @@ class Rescue:
             return
         elapsed_ms, self._elapsed_ms = self._elapsed_ms, 0
         for link in self._links.all():
-            stuck = _stuck_on(link, elapsed_ms, link.store_id in self._links.holding)
+            stuck = _stuck_on(link, elapsed_ms)
             if stuck and link.store_id not in self._asking:
                 self._asking.add(link.store_id)
                 self._background.run("looking for new leaders", self._rescue(link, stuck))
@@ -95,6 +93,7 @@ class Rescue:
             await asyncio.gather(*(self._ask(step, moved) for step in steps))
             if not moved:
                 await asyncio.sleep(len(steps) / REGIONS_MAX + link.pulse.slowdown_ms / 1000)
+                await self._spare_queue(link)
         finally:
             self._asking.discard(link.store_id)
         # An answer says nothing about a request that was made after the check began, or whose store has come back.
@@ -103,6 +102,12 @@ class Rescue:
         for call in calls:
             self._redirect(call.step.route, moved[call.step.route.region.id])
         link.abandon(set(calls), "another store leads the region now")
+
+    async def _spare_queue(self, link: KvLink) -> None:
+        """Pause while a store holds new work back. Its waiters look stuck, and questions would add to the overload."""
+        for _ in range(OVERDUE_MS // POLL_MS):
+            if link.store_id in self._links.holding and self._links.delay_ms(link.store_id):
+                await asyncio.sleep(POLL_MS / 1000)
 
     async def _ask(self, step: AskStore, moved: dict[RegionId, Peer | None]) -> None:
         """Put the region into ``moved`` with its leader if that is on another store, or with None if it is gone."""
@@ -132,8 +137,7 @@ def _end_tries(link: KvLink) -> None:
     link.abandon({call for call in link.sent() if isinstance(call, RoutedCall) and 0 < call.step.try_ms <= quiet_ms})
 
 
-def _stuck_on(link: KvLink, elapsed_ms: int, has_queue: bool = False) -> _Stuck:
-    """A wait for admission does not count. Asking the replicas about each waiter would overload them further."""
+def _stuck_on(link: KvLink, elapsed_ms: int) -> _Stuck:
     stuck: _Stuck = []
     is_silent, receiving = link.pulse.is_silent, link.receiving()
     for calls, is_sent in ((link.sent(), True), (link.unsent() if is_silent else (), False)):
@@ -144,7 +148,7 @@ def _stuck_on(link: KvLink, elapsed_ms: int, has_queue: bool = False) -> _Stuck:
                 continue  # a request of leader_by_replicas
             if call in receiving:
                 continue  # its response is valid, whoever leads by now
-            if not (call.method.waits or (has_queue and not is_silent and call.is_first)):
+            if not call.method.waits:
                 step.waited_ms += elapsed_ms
             is_overdue = step.waited_ms >= min(step.try_ms or OVERDUE_MS, OVERDUE_MS)
             if is_overdue or (is_silent and not (is_sent and step.is_once)):

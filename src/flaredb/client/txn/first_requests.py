@@ -49,7 +49,6 @@ class FirstRequest(RoutedCall):
     """What a call's first request tells a queue, and what its outcome means for the call. Fit for any thread."""
 
     __slots__ = ("_fresh_ms", "is_single", "ticket")
-    is_first = True
 
     def __init__(self, ticket: Ticket, step: AskStore, now_ms: int) -> None:
         self.ticket, self.step, self.due_ms, self._fresh_ms = ticket, step, step.due_ms, _fresh_until_ms(step, now_ms)

@@ -279,6 +279,10 @@ class Gate:
             self._plan(0)
         self._give(token, result)
 
+    def token_within(self, slot: tuple[Any, Account, Running]) -> Any:
+        """The token that the request had before."""
+        return slot[0]
+
     def is_given_up(self, slot: tuple[Any, Account, Running]) -> bool:
         """True if the client no longer waits."""
         sink, inner = slot[0]
@@ -294,12 +298,6 @@ class Gate:
         sink, slot = token
         self._answered[sink] = None
         sink.answer(slot, result)
-
-
-def clients_token(request: Request) -> Any:
-    """The token with which a request has arrived. A Gate replaces that of a large one."""
-    token = request.token
-    return token[1][0] if token and type(token[0]) is Gate else token
 
 
 def _is_given_up(request: Request) -> bool:

@@ -248,6 +248,10 @@ class Limiter:
             budget.charge(0, size_bytes, self._loop.time(), each.lane.size)
         self._give(each, result)
 
+    def token_within(self, each: Metered) -> Any:
+        """The token that the request had before."""
+        return each.token
+
     def is_given_up(self, each: Metered) -> bool:
         """True if the client no longer waits."""
         sink, slot = each.token
