@@ -7,7 +7,8 @@ from statistics import median
 import pytest
 
 from flaredb.client.raw.aio_client import _Call
-from flaredb.sim.scenarios.overload import SENDS_COST_TIME, SLOW_CLIENT
+from flaredb.recipes.aio import Queue
+from flaredb.sim.scenarios.overload import HARM_MAX, SENDS_COST_TIME, SLOW_CLIENT
 from flaredb.sim.system.process import Costs
 from flaredb.sim.system.threads import running_loop
 from flaredb.sim.world import MS, SECOND
@@ -85,6 +86,44 @@ def test_a_call_that_is_cancelled_just_after_its_result_is_lost_too(monkeypatch)
 
     with Overload(1) as rig:
         rig.run(rig.clients[0], read(rig.clients[0].db))
+
+
+def test_workers_are_served_beside_tasks_that_poll_a_queue_with_a_timeout():
+    async def poll(db, _timeout):
+        await Queue(db, b"q%d/" % rig.rng.getrandbits(5)).claim()
+
+    with Overload(1, Costs()) as rig:
+        rig.offer(poll, 60, 10, 0.5, cancels=True)
+        ended = rig.repeat(orders(rig, reads=4, compute_ms=5), 40, 10, 2)
+        rig.wait(12)
+        assert len(failures(ended)) <= HARM_MAX * len(ended)
+
+
+def test_many_light_transactions_are_served_beside_a_few_heavy_ones_that_fail():
+    with Overload(1, Costs()) as rig:
+        rig.offer(orders(rig, reads=20, compute_ms=4), 25, 12, 2)
+        ended = rig.offer(orders(rig, reads=1), 30, 12, 3)
+        rig.wait(16)
+        assert_served(ended)
+
+
+def test_short_transactions_keep_no_time_for_what_long_ones_with_another_limit_need():
+    with Overload(1, Costs()) as rig:
+        rig.offer(orders(rig, reads=20, compute_ms=4), 17, 30, 4)
+        rig.wait(14)
+        ended = rig.offer(orders(rig, reads=2), 3, 14, 2)
+        rig.wait(16)
+        assert len(failures(ended)) <= 0.15 * len(ended)
+
+
+def test_a_burst_of_single_calls_waits_for_nothing_while_none_is_lost():
+    async def burst(db):
+        await asyncio.gather(*(db.get(b"a%d" % at, timeout=20) for at in range(1_500)))
+        assert db._client._driver.transactional().first_requests.limit.is_at_rest
+
+    with Overload(1, Costs(), patches=SENDS_COST_TIME) as rig:
+        rig.clients[0].costs = SLOW_CLIENT
+        rig.run(rig.clients[0], burst(rig.clients[0].db))
 
 
 def test_a_flood_of_single_calls_cannot_make_each_tick_longer_than_the_last():

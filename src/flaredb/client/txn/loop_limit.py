@@ -16,9 +16,9 @@ from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 
-BURST, BURST_MS = 128, 500
-"""After so many single calls, further ones begin for so long, and the rest wait for the next tick. Otherwise each tick
-of a flood could be several times as long as the last, and no loss would be noticed until it has ended."""
+BURST = 128
+"""Once the deadline of this single call of a tick has passed, further ones wait for the next tick. Otherwise each tick
+of a flood could be several times as long as the last, and the collapse would be noticed only at its end."""
 
 STEPS_PER_SINGLE, STEPS_PER_TRANSACTION = 4, 128
 """Whatever the window, a single call may begin for so many steps of transactions, and a transaction for so many steps
@@ -28,6 +28,7 @@ of single calls. Otherwise one would shut the other out."""
 class Begun(Protocol):
     """A call's first request (first_requests.py)."""
 
+    due_ms: int
     is_single: bool
     run: PlanRun
     ticket: Ticket
@@ -74,9 +75,11 @@ class LoopLimit:
         """The calls that have begun since the last tick, those of one request, and the program's transactions."""
         self._singles_min = self._transactions_min = 0.0
         """So many may begin in this tick."""
-        self._ticked_ms = self._burst_ms = self._began_ms = self._needed_ms = 0
-        """When the last tick and the last BURST were, when the window began, and when it was last needed."""
+        self._ticked_ms = self._burst_due_ms = self._began_ms = self._needed_ms = 0
+        """When the last tick was, when its BURST is due, when the window began, and when that was last needed."""
         self._history = LoopHistory()
+        self._idle = 0
+        """The unanswered requests that were not in progress at the last tick."""
         self._lag_ms = 0.0
         """How late the client's own calls have lately made the loop."""
 
@@ -113,6 +116,7 @@ class LoopLimit:
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
         transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
+        self._idle = 0 if driver.steps is None else self._count_idle()
         has_collapsed = self._history.has_collapsed(lost, self._admitted, self._opened, passed_ms)
         self._history.note_load(
             None if driver.steps is None else max(self._in_progress(), self._singles_admitted), now_ms
@@ -161,7 +165,13 @@ class LoopLimit:
             self._refuse([each.item for each in queue.overdue(now_ms, takes_ms)], have_left=False)
 
     def _in_progress(self) -> int:
-        return sum(link.unanswered for link in self._links.all())
+        return max(sum(link.unanswered for link in self._links.all()) - self._idle, 0)
+
+    def _count_idle(self) -> int:
+        """The requests that only wait for a change, or whose callers have left, take none of the loop's time."""
+        calls = (call for link in self._links.all() for call in (*link.sent(), *link.unsent()))
+        active = sum(not (call.method.waits or call.has_left()) for call in calls)
+        return sum(link.unanswered for link in self._links.all()) - active
 
     def _room(self, queue: WaitQueue[Held]) -> float:
         if queue is self._singles:
@@ -176,8 +186,8 @@ class LoopLimit:
             self._singles_admitted += request.is_single
             self._opened += not ticket.is_single
             if request.is_single and self._singles_admitted == BURST:
-                self._burst_ms = ticket.sent_ms
-            elif self._singles_admitted > BURST and ticket.sent_ms >= self._burst_ms + BURST_MS:
+                self._burst_due_ms = request.due_ms
+            elif self._singles_admitted > BURST and ticket.sent_ms >= self._burst_due_ms:
                 self._window = min(self._window, self._singles_admitted)
         if self._driver.steps is not None:
             self._driver.steps.append((self._now_ms(), request.run))
