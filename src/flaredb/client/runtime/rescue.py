@@ -53,7 +53,7 @@ class Rescue:
     """Looks after the waiting requests of one client."""
 
     def __init__(
-        self, core: Core, links: KvLinks, pd: PdClient, begin: Callable[[Plan[object], asyncio.Future[Any]], None]
+        self, core: Core, links: KvLinks, pd: PdClient, begin: Callable[[Plan[object], asyncio.Future[Any]], object]
     ) -> None:
         """``begin`` runs a plan."""
         self._core = core

@@ -11,8 +11,8 @@ from flaredb.client.core.strain import FEW
 from flaredb.client.core.tickets import Ticket
 
 COLLAPSED = 2 / 3
-"""A queue begins only when this part of the calls, or of the transactions, is lost. Below it, the losses may be of reads
-that the program races, or of a few heavy transactions, and a queue would hold back the many light ones."""
+"""A queue begins only when this part of the calls, or of the transactions, is lost. Below it, the losses may be of
+reads that the program races, or of a few heavy transactions, and a queue would hold back the many light ones."""
 
 COLLAPSE_TICKS, COLLAPSE_MS = 8, 2_000
 """That part is an average over so many ticks, or over this time if that is shorter."""

@@ -79,7 +79,7 @@ class LoopLimit:
         """When the last tick was, when its BURST is due, when the window began, and when that was last needed."""
         self._history = LoopHistory()
         self._idle = 0
-        """The unanswered requests that were not in progress at the last tick."""
+        """The unanswered requests that were not in progress at the last tick. At rest, nobody counts them."""
         self._lag_ms = 0.0
         """How late the client's own calls have lately made the loop."""
 
@@ -116,11 +116,10 @@ class LoopLimit:
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
         transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
-        self._idle = 0 if driver.steps is None else self._count_idle()
         has_collapsed = self._history.has_collapsed(lost, self._admitted, self._opened, passed_ms)
-        self._history.note_load(
-            None if driver.steps is None else max(self._in_progress(), self._singles_admitted), now_ms
-        )
+        self._idle = self._count_idle() if has_collapsed or not self.is_at_rest else 0
+        load = None if driver.steps is None else max(self._in_progress(), self._singles_admitted)
+        self._history.note_load(load, now_ms)
         if self._lag_ms >= BEHIND_MS:
             if lost:
                 self._note_losses(lost, len(steps), has_collapsed)
