@@ -17,7 +17,7 @@ STALE = [(FollowerTimes, "note", lambda *_: None)]
 BUGS = {
     "a far follower gets its share": (BLIND, "far", "a lone caller", 4),
     "a follower's mean never rises": (STALE, "far", "a crowd", 8),
-    "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 4),
+    "no limit to what followers cost": (BLIND[1:], "far leader", "a few callers", 1),
     "followers never help": ([(ReplicaChoice, "helpers", lambda *_: [])], "none", "a crowd", 4),
     "a follower has all the time": ([(replica_reads, "SPARE_MS", 10_000)], "frozen", "a crowd", 4),
 }
@@ -38,6 +38,13 @@ def test_a_follower_that_becomes_far_after_a_burst_is_left_within_two_seconds(se
 
 def test_readers_keep_their_rate_if_the_times_of_a_far_leader_vary():
     SickReplicas(2, fault="far leader", readers="a crowd", regions=1).run()
+
+
+def test_a_lone_reader_does_not_take_the_chance_peaks_of_a_far_leader_for_its_queue():
+    run = SickReplicas(255620231105)
+    assert run.summary.startswith("a lone caller")
+    assert run.summary.endswith("far leader")
+    run.run()
 
 
 @pytest.mark.parametrize("bug", nightly_after(2, list(BUGS)))
