@@ -78,7 +78,7 @@ def test_each_call_that_ends_in_vain_lets_one_hurried_or_patient_newcomer_pass(h
     queue.join("patient", 100, 5_000, 0)
     for waiter in flood[:2]:
         queue.drop(waiter, 900, has_left)
-    queue.note_losses(1)
+    queue.note_spared(1)
     assert taken(queue, 5, 900) == ["hurried", "patient", 800, 200, 300]
 
 
@@ -87,8 +87,18 @@ def test_the_newest_goes_first_only_while_the_rest_of_its_call_fits_or_none_does
     queue = WaitQueue()
     queue.join("light", 0, 1_000, 200)
     queue.join("heavy", 10, 950, 750)
-    queue.note_losses(1)
+    queue.note_spared(1)
     assert taken(queue, 1, now_ms) == [first]
+
+
+def test_only_the_loss_of_a_call_that_has_waited_lets_a_newcomer_pass():
+    queue = WaitQueue()
+    for now_ms in range(6):
+        queue.join(now_ms, now_ms, 1_000, 0)
+    queue.note_losses(3)
+    assert taken(queue, 1) == [0]
+    queue.note_losses(3)
+    assert taken(queue, 3) == [5, 1, 2]
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -36,6 +36,8 @@ class Throttle:
         """For how long a round of the event loop may run admitted calls."""
         self.is_at_rest = True
         """No loss counts any more."""
+        self.least_ms: float = ROUND_MS_MIN
+        """The target falls no further."""
         self.credit = math.inf
         """How many calls may begin now."""
         self._calls = self._busy_ms = 0.0
@@ -56,7 +58,7 @@ class Throttle:
             self._scale(GROWTH * admitted / places)
 
     def _scale(self, exponent: float) -> None:
-        self.target_ms = min(max(self.target_ms * math.exp(min(exponent, 10)), ROUND_MS_MIN), ROUND_MS_MAX)
+        self.target_ms = min(max(self.target_ms * math.exp(min(exponent, 10)), self.least_ms), ROUND_MS_MAX)
         self.is_at_rest = self.target_ms == ROUND_MS_MAX
 
     def earn(self, passed_ms: float, busy_ms: float, calls: int, fullness: float, places: float) -> None:
@@ -98,6 +100,8 @@ class WaitQueue[T]:
         self._by_deadline: list[Waiter[T]] = []
         self._by_age: list[Waiter[T]] = []
         self._joined = self._newest_taken = self._owed_to_newest = 0
+        self._chosen = 0
+        """The calls that have left a standing queue, and whose loss has not been noted."""
         self._refused: list[bool] = []
 
     def __len__(self) -> int:
@@ -114,6 +118,7 @@ class WaitQueue[T]:
 
     def take_next(self, served_ms: float) -> Waiter[T]:
         """Remove the waiter that is to be served by that moment. Pre: there is one."""
+        self._chosen = self._chosen + 1 if len(self) > 1 else 0
         if self._owed_to_newest:
             self._owed_to_newest -= 1
             self._newest_taken += 1
@@ -144,7 +149,13 @@ class WaitQueue[T]:
         return refused
 
     def note_losses(self, calls: int) -> None:
-        """Note that so many calls have ended in vain elsewhere: after their admission, or without being sent."""
+        """Note that so many admitted calls were lost. Only those that have waited speak against the order."""
+        calls = min(calls, self._chosen)
+        self._chosen -= calls
+        self.note_spared(calls)
+
+    def note_spared(self, calls: int) -> None:
+        """Note that so many calls have ended in vain without being sent."""
         self._owed_to_newest = min(self._owed_to_newest + calls, len(self))
 
     def _given_way(self, at_ms: float) -> int:

@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.commands import TxnRead, TxnWrite
+from flaredb.model.overload import ROUND_MS_MIN
 from flaredb.server.kv.new_work import NewWork
-from flaredb.server.kv.pace import BURST, LONG_READS, STALL_MS, Pace
+from flaredb.server.kv.pace import BURST, BURST_MS, LONG_READS, STALL_MS, Pace
 from flaredb.txn.commands import KvGet, KvScan, PessimisticLock, PessimisticRollback
 from flaredb.wire.client_frames import entry
 from flaredb.wire.lazy_context import BatchCommandsRequest
@@ -199,6 +200,18 @@ def test_a_call_that_is_lost_at_its_first_request_wastes_only_that(first, later,
     pace.note_losses(first, later, 0)
     pace.throttle.note_admitted(20, [], pace.budget)
     assert pace.throttle.is_at_rest == is_at_rest
+
+
+@pytest.mark.parametrize(("busy_s", "idle_s", "least_ms"), [(9, 0, 120), (4, 0, ROUND_MS_MIN), (9, 3, ROUND_MS_MIN)])
+def test_the_first_losses_leave_room_for_the_usual_rounds(busy_s, idle_s, least_ms):
+    pace = Pace()
+    for now_ms in range(0, 1_000 * busy_s, 60):
+        pace.end_round(now_ms, 60, 20, 20, 0)
+    pace.end_round(now_ms := 1_000 * (busy_s + idle_s), 300, 100, 20, 0)
+    for later_ms, target_ms in (0, least_ms), (BURST_MS - 1, least_ms), (BURST_MS, ROUND_MS_MIN):
+        pace.tick(200, False, now_ms + later_ms)
+        pace.note_losses(0, 1_000, now_ms + later_ms)
+        assert pace.throttle.target_ms == target_ms
 
 
 @pytest.mark.parametrize(("other_work", "budget"), [(0, 20), (900, 150)])
