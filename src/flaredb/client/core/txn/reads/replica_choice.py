@@ -24,8 +24,9 @@ SLOW_SMOOTHING_S = 0.5
 WINDOW = 2
 """A time is much longer than another if it is so many times as long."""
 
-CHANCE = 1.5
-"""A mean up to so many times the slow one may be chance. Such peaks would pass for the time without followers."""
+PEAK, SURGE = 1.15, 1.5
+"""A mean counts as the time without followers only up to the first multiple of the slow mean, because the rest may be
+chance. Beyond the second, the load has risen, and all of it counts."""
 
 SLOWDOWN_MAX = 1.1
 """Of the mean time of all reads, over that of the leader without followers.
@@ -66,7 +67,7 @@ class LeaderTimes:
             self._young_shortest_s, self.shortest_s = took_s, min(took_s, self.shortest_s)
         self.mean_s += min(WEIGHT, passed_s / SMOOTHING_S) * (min(took_s, 2 * self.mean_s or inf) - self.mean_s)
         self.slow_mean_s += min(1, passed_s / SLOW_SMOOTHING_S) * (self.mean_s - self.slow_mean_s)
-        level_s = self.mean_s if self.mean_s > CHANCE * self.slow_mean_s else self.slow_mean_s
+        level_s = self.mean_s if self.mean_s > SURGE * self.slow_mean_s else min(self.mean_s, PEAK * self.slow_mean_s)
         self.unshared_s = min(max(self.unshared_s, level_s), RELIEF_MAX * max(self.mean_s, self.slow_mean_s))
 
 
