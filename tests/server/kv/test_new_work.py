@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.commands import TxnRead, TxnWrite
-from flaredb.model.overload import ROUND_MS_MIN
+from flaredb.model.overload import BURST_MS, ROUND_MS_MIN
 from flaredb.server.kv.new_work import NewWork
-from flaredb.server.kv.pace import BURST, BURST_MS, LONG_READS, STALL_MS, Pace
+from flaredb.server.kv.pace import BURST, LONG_READS, STALL_MS, Pace
 from flaredb.txn.commands import KvGet, KvScan, PessimisticLock, PessimisticRollback
 from flaredb.wire.client_frames import entry
 from flaredb.wire.lazy_context import BatchCommandsRequest

@@ -11,7 +11,7 @@ from flaredb.client.core.tickets import Ticket
 from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
 from flaredb.client.txn.loop_history import LoopHistory, is_lost_later
 from flaredb.model.outcomes import BEHIND_MS, Cause, Refusal
-from flaredb.model.overload import GROWTH, MEMORY_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
+from flaredb.model.overload import BURST_MS, GROWTH, MEMORY_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
 from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
@@ -75,9 +75,11 @@ class LoopLimit:
         """The calls that have begun since the last tick, those of one request, and the program's transactions."""
         self._singles_min = self._transactions_min = 0.0
         """So many may begin in this tick."""
-        self._ticked_ms = self._burst_due_ms = self._began_ms = self._needed_ms = 0
-        """When the last tick was, when its BURST is due, when the window began, and when that was last needed."""
+        self._ticked_ms = self._burst_due_ms = self._needed_ms = 0
+        """When the last tick was, when its BURST is due, and when the window was last needed."""
         self._history = LoopHistory()
+        self._least, self._least_until_ms = 0.0, 0
+        """Until then, losses leave the window so large."""
         self._idle = 0
         """The unanswered requests that were not in progress at the last tick. At rest, nobody counts them."""
         self._lag_ms = 0.0
@@ -137,19 +139,17 @@ class LoopLimit:
         self._admitted = self._singles_admitted = self._opened = 0
 
     def _note_losses(self, lost: list[Ticket | None], steps: int, has_collapsed: bool) -> None:
-        """Only calls that the window has admitted shrink it further, and at most by half.
-
-        A call that is lost at its first request has wasted only its part of an average call.
-        """
+        """Shrink the window, at most by half. A call that is lost at its first request counts as its part of a call."""
         now_ms = self._now_ms()
-        if self.is_at_rest:
-            self._began_ms = now_ms
         if has_collapsed:
-            self._window, self._needed_ms = min(self._window, self._history.bearable(lost, now_ms)), now_ms
-        admitted = [each for each in lost if each and (each.sent_ms or 0) > self._began_ms]
-        first = len(admitted) - (later := sum(map(is_lost_later, admitted)))
+            bearable, self._needed_ms = self._history.bearable(lost, now_ms), now_ms
+            if self.is_at_rest:
+                self._least, self._least_until_ms = bearable, now_ms + BURST_MS
+            self._window, self._least = min(self._window, bearable), min(self._least, bearable)
+        first = len(lost) - (later := sum(map(is_lost_later, lost)))
         calls = later + first * min(FEW * (self._admitted + 1) / (steps + 1), 1)
-        self._window = max(self._window - SHRINKAGE * calls, self._window / 2)
+        least = min(self._least, self._window) if now_ms < self._least_until_ms else 0
+        self._window = max(self._window - SHRINKAGE * calls, self._window / 2, least)
         self._singles.note_losses(first)
         self._transactions.note_losses(later)
 
