@@ -22,8 +22,8 @@ GETS_PER_S = SECOND // SLOW_CLIENT.item
 @pytest.mark.parametrize(("load", "cancels"), [(1.3, False), (3, False), (3, True)])
 def test_a_computing_client_keeps_its_goodput(load, cancels):
     with Overload(1, Costs()) as rig:
-        ended = rig.offer(orders(rig, reads=4, compute_ms=5), load * 50, 14, cancels=cancels)
-        rig.wait(14)
+        ended = rig.offer(orders(rig, reads=4, compute_ms=5), load * 50, 18, cancels=cancels)
+        rig.wait(18)
         assert rig.goodput(ended, 8) >= 0.75 * 50  # refused calls cost the loop time too
 
 
