@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from flaredb.model.overload import ROUND_MS_FLOOD, ROUND_MS_MAX, ROUND_MS_MIN, Throttle, WaitQueue
+from flaredb.model.overload import FEW_HURRIED, ROUND_MS_FLOOD, ROUND_MS_MAX, ROUND_MS_MIN, Throttle, WaitQueue
 
 
 def taken(queue, count, now_ms=0):
@@ -89,6 +89,17 @@ def test_the_newest_goes_first_only_while_the_rest_of_its_call_fits_or_none_does
     queue.join("heavy", 10, 950, 750)
     queue.note_spared(1)
     assert taken(queue, 1, now_ms) == [first]
+
+
+@pytest.mark.parametrize(("hurried", "first"), [(3, 0), (FEW_HURRIED, 0), (FEW_HURRIED + 1, FEW_HURRIED)])
+def test_a_few_hurried_waiters_beside_a_flood_keep_their_order(hurried, first):
+    queue = WaitQueue()
+    for now_ms in range(20):
+        queue.join("flood", now_ms, 2_000, 0)
+    for now_ms in range(hurried):
+        queue.join(now_ms, now_ms, 1_000, 0)
+    queue.note_spared(1)
+    assert taken(queue, 1, 20) == [first]
 
 
 def test_only_the_loss_of_a_call_that_has_waited_lets_a_newcomer_pass():

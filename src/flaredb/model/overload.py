@@ -6,6 +6,7 @@ All times are in milliseconds.
 
 import math
 from bisect import bisect_left, insort
+from itertools import islice, takewhile
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -27,6 +28,10 @@ GAIN_MIN = 1 / 8
 
 SCANNED_ROWS_MAX = 256
 """A range counts as no more rows than this, because a scan's limit is often far above the rows that it finds."""
+
+FEW_HURRIED, ALIKE = 7, 1.5
+"""If so few waiters are more hurried than the rest, they fit, and the oldest of them counts as the newest. Otherwise
+each would be passed by the next. Their times differ by less than the second factor."""
 
 RESPONSE_MS = 50
 """The time that a waiter keeps for its response, or a tenth of its time if that is less."""
@@ -133,7 +138,9 @@ class WaitQueue[T]:
         """Those that have given way go last here too, such as a flood's calls that are offered a second time."""
         if self._by_deadline[-1].gives_way_ms < served_ms:
             return self._by_age[0]
-        return next(each for each in self._by_age if each.gives_way_ms >= served_ms)
+        first, *others = islice((each for each in self._by_age if each.gives_way_ms >= served_ms), FEW_HURRIED + 1)
+        hurried = list(takewhile(lambda each: each.left_ms < ALIKE * first.left_ms, others))
+        return hurried[-1] if 0 < len(hurried) < len(others) else first
 
     def overdue(self, now_ms: float, takes_ms: float) -> list[Waiter[T]]:
         """The waiters whose deadline cannot be met if a response takes so long, or a quarter of their time."""
