@@ -7,6 +7,7 @@ from statistics import median
 import pytest
 
 from flaredb.client.raw.aio_client import _Call
+from flaredb.client.txn.cores import txn_core
 from flaredb.recipes.aio import Queue
 from flaredb.sim.scenarios.overload import HARM_MAX, SENDS_COST_TIME, SLOW_CLIENT
 from flaredb.sim.system.process import Costs
@@ -108,12 +109,16 @@ def test_many_light_transactions_are_served_beside_a_few_heavy_ones_that_fail():
 
 
 def test_short_transactions_keep_no_time_for_what_long_ones_with_another_limit_need():
+    async def needs_ms(db):
+        core = txn_core(db._client._core)
+        return [core.ticket(is_single=False, until_ms=core.now_ms() + limit_ms).need.ms for limit_ms in (2_000, 4_000)]
+
     with Overload(1, Costs()) as rig:
-        rig.offer(orders(rig, reads=20, compute_ms=4), 17, 30, 4)
-        rig.wait(14)
-        ended = rig.offer(orders(rig, reads=2), 3, 14, 2)
+        rig.offer(orders(rig, reads=20, compute_ms=4), 25, 16, 4)
+        rig.offer(orders(rig, reads=2), 3, 16, 2)
         rig.wait(16)
-        assert len(failures(ended)) <= 0.15 * len(ended)
+        short_ms, long_ms = rig.run(rig.clients[0], needs_ms(rig.clients[0].db))
+        assert 2 * short_ms < long_ms
 
 
 def test_a_burst_of_single_calls_waits_for_nothing_while_none_is_lost():
