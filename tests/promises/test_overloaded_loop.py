@@ -89,6 +89,18 @@ def test_a_call_that_is_cancelled_just_after_its_result_is_lost_too(monkeypatch)
         rig.run(rig.clients[0], read(rig.clients[0].db))
 
 
+@pytest.mark.parametrize(("workers", "reads", "limit_s"), [(30, 10, 2), (36, 4, 1)])
+def test_workers_that_no_longer_fit_keep_their_goodput(workers, reads, limit_s):
+    async def work(db, timeout):
+        await orders(rig, reads, compute_ms=5 if rig.now_s < slower_s else 10)(db, timeout)
+
+    with Overload(1, Costs()) as rig:
+        slower_s = rig.now_s + 10
+        ended = rig.repeat(work, workers, 32, limit_s)
+        rig.wait(32)
+        assert rig.goodput(ended, 8) >= 0.7 * 100 / reads
+
+
 def test_workers_are_served_beside_tasks_that_poll_a_queue_with_a_timeout():
     async def poll(db, _timeout):
         await Queue(db, b"q%d/" % rig.rng.getrandbits(5)).claim()

@@ -16,9 +16,9 @@ ROUND_MS_MIN, ROUND_MS_FLOOD, ROUND_MS_MAX = 40, 100, 200
 GROWTH, SHRINKAGE = 0.1, 2
 """The places that each admitted call adds to a round, and that each lost one takes. One in twenty may be lost."""
 
-BURST_MS = 5_000
-"""For so long after the first losses, a limit leaves room for the usual load. They may be those of a mere burst, and a
-lower limit would keep a program that fits failing."""
+BURST_MS, RELAPSE_MS = 5_000, 60_000
+"""For the first time after a collapse, a limit leaves room for the usual load. It may be that of a mere burst, and a
+lower limit would keep a program that fits failing. Within the second time, another collapse gets no such room."""
 
 MEMORY_MS = 1_000
 """Costs are averages over this time."""

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from flaredb.model.commands import TxnRead, TxnWrite
-from flaredb.model.overload import BURST_MS, ROUND_MS_MIN
+from flaredb.model.overload import BURST_MS, RELAPSE_MS, ROUND_MS_MIN
 from flaredb.server.kv.new_work import NewWork
 from flaredb.server.kv.pace import BURST, LONG_READS, STALL_MS, Pace
 from flaredb.txn.commands import KvGet, KvScan, PessimisticLock, PessimisticRollback
@@ -212,6 +212,18 @@ def test_the_first_losses_leave_room_for_the_usual_rounds(busy_s, idle_s, least_
         pace.tick(200, False, now_ms + later_ms)
         pace.note_losses(0, 1_000, now_ms + later_ms)
         assert pace.throttle.target_ms == target_ms
+
+
+@pytest.mark.parametrize(("later_ms", "target_ms"), [(20_000, ROUND_MS_MIN), (RELAPSE_MS, 120)])
+def test_another_collapse_gets_that_room_only_after_a_while(later_ms, target_ms):
+    pace = Pace()
+    for lost_ms in 9_000, 9_000 + later_ms:
+        pace.throttle.note_calm(10_000)
+        for now_ms in range(lost_ms - 9_000, lost_ms + 1, 60):
+            pace.end_round(now_ms, 60, 20, 20, 0)
+        pace.tick(200, False, lost_ms)
+        pace.note_losses(0, 1_000, lost_ms)
+    assert pace.throttle.target_ms == target_ms
 
 
 @pytest.mark.parametrize(("other_work", "budget"), [(0, 20), (900, 150)])

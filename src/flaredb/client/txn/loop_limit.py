@@ -11,7 +11,7 @@ from flaredb.client.core.tickets import Ticket
 from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
 from flaredb.client.txn.loop_history import LoopHistory, is_lost_later
 from flaredb.model.outcomes import BEHIND_MS, Cause, Refusal
-from flaredb.model.overload import BURST_MS, GROWTH, MEMORY_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
+from flaredb.model.overload import BURST_MS, GROWTH, MEMORY_MS, RELAPSE_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
 from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
@@ -78,6 +78,7 @@ class LoopLimit:
         self._ticked_ms = self._burst_due_ms = self._needed_ms = 0
         """When the last tick was, when its BURST is due, and when the window was last needed."""
         self._history = LoopHistory()
+        self._collapsed_ms = -math.inf
         self._least, self._least_until_ms = 0.0, 0
         """Until then, losses leave the window so large."""
         self._idle = 0
@@ -142,10 +143,11 @@ class LoopLimit:
         """Shrink the window, at most by half. A call that is lost at its first request counts as its part of a call."""
         now_ms = self._now_ms()
         if has_collapsed:
-            bearable, self._needed_ms = self._history.bearable(lost, now_ms), now_ms
-            if self.is_at_rest:
-                self._least, self._least_until_ms = bearable, now_ms + BURST_MS
-            self._window, self._least = min(self._window, bearable), min(self._least, bearable)
+            if now_ms >= self._collapsed_ms + RELAPSE_MS:
+                self._least, self._least_until_ms = math.inf, now_ms + BURST_MS
+            self._least = min(self._least, self._history.bearable(lost, now_ms)) * (now_ms < self._least_until_ms)
+            self._window = min(self._window, self._least)
+            self._collapsed_ms = self._needed_ms = now_ms
         first = len(lost) - (later := sum(map(is_lost_later, lost)))
         calls = later + first * min(FEW * (self._admitted + 1) / (steps + 1), 1)
         least = min(self._least, self._window) if now_ms < self._least_until_ms else 0
@@ -167,10 +169,8 @@ class LoopLimit:
         return max(sum(link.unanswered for link in self._links.all()) - self._idle, 0)
 
     def _count_idle(self) -> int:
-        """The requests that only wait for a change, or whose callers have left, take none of the loop's time."""
-        calls = (call for link in self._links.all() for call in (*link.sent(), *link.unsent()))
-        active = sum(not (call.method.waits or call.has_left()) for call in calls)
-        return sum(link.unanswered for link in self._links.all()) - active
+        """The requests that only wait for a change take none of the loop's time."""
+        return sum(call.method.waits for link in self._links.all() for call in (*link.sent(), *link.unsent()))
 
     def _room(self, queue: WaitQueue[Held]) -> float:
         if queue is self._singles:
