@@ -41,7 +41,7 @@ class Ticket:
 
     sent_ms: int | None = None
     """When its first request was sent."""
-    is_followed: bool = False
+    is_tracked: bool = False
     """The client's loop was behind then, so its later requests keep the ticket too."""
     is_admitted: bool = False
     is_refused: bool = False

@@ -16,7 +16,7 @@ from flaredb.rpc.kv import KvLinks
 
 _REFUSED = Refusal(Cause.SERVER_IS_BUSY, message=OWN_OVERLOAD)
 
-BURST = 128
+TIMED_SINGLE = 128
 """Once the deadline of this single call of a tick has passed, further ones wait for the next tick. Otherwise each tick
 of a flood could be several times as long as the last, and the collapse would be noticed only at its end."""
 
@@ -75,8 +75,8 @@ class LoopLimit:
         """The calls that have begun since the last tick, those of one request, and the program's transactions."""
         self._singles_min = self._transactions_min = 0.0
         """So many may begin in this tick."""
-        self._ticked_ms = self._burst_due_ms = self._needed_ms = 0
-        """When the last tick was, when its BURST is due, and when the window was last needed."""
+        self._ticked_ms = self._timed_due_ms = self._needed_ms = 0
+        """When the last tick was, when its TIMED_SINGLE is due, and when the window was last needed."""
         self._history = LoopHistory()
         self._collapsed_ms = -math.inf
         self._least, self._least_until_ms = 0.0, 0
@@ -145,7 +145,8 @@ class LoopLimit:
         if has_collapsed:
             if now_ms >= self._collapsed_ms + RELAPSE_MS:
                 self._least, self._least_until_ms = math.inf, now_ms + BURST_MS
-            self._least = min(self._least, self._history.bearable(lost, now_ms)) * (now_ms < self._least_until_ms)
+            is_spared = now_ms < self._least_until_ms
+            self._least = min(self._least, self._history.bearable(lost, now_ms)) if is_spared else 0
             self._window = min(self._window, self._least)
             self._collapsed_ms = self._needed_ms = now_ms
         first = len(lost) - (later := sum(map(is_lost_later, lost)))
@@ -180,13 +181,13 @@ class LoopLimit:
     def count(self, request: Begun) -> None:
         """Note a first request that is sent. A call can have several, in parallel or as further attempts."""
         if (ticket := request.ticket).sent_ms is None:
-            ticket.sent_ms, ticket.is_followed = self._now_ms(), self._driver.steps is not None
+            ticket.sent_ms, ticket.is_tracked = self._now_ms(), self._driver.steps is not None
             self._admitted += 1
             self._singles_admitted += request.is_single
             self._opened += not ticket.is_single
-            if request.is_single and self._singles_admitted == BURST:
-                self._burst_due_ms = request.due_ms
-            elif self._singles_admitted > BURST and ticket.sent_ms >= self._burst_due_ms:
+            if request.is_single and self._singles_admitted == TIMED_SINGLE:
+                self._timed_due_ms = request.due_ms
+            elif self._singles_admitted > TIMED_SINGLE and ticket.sent_ms >= self._timed_due_ms:
                 self._window = min(self._window, self._singles_admitted)
         if self._driver.steps is not None:
             self._driver.steps.append((self._now_ms(), request.run))
