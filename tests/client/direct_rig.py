@@ -190,10 +190,11 @@ def at_bytecode(number, work, handler=_exit):
     """
     places, has_returned = count(), []
 
-    def trace(frame, event, _argument):
+    def trace(frame, event, argument):
         if event == "call" and any(each.f_code.co_name == "__del__" for each, _ in walk_stack(frame)):
             return None  # an exception in a finalizer is ignored
-        frame.f_trace_opcodes = True
+        is_dropped = event == "exception" and argument[0] is GeneratorExit and frame.f_code.co_name == "<genexpr>"
+        frame.f_trace_opcodes = not is_dropped  # that is a finalizer too
         if event == "opcode" and next(places) == number:
             has_returned.append(handler() or True)
         return trace
