@@ -32,10 +32,10 @@ GAINS: dict[str, list[tuple[str, int]]] = {
     "local_latches": [("contended_threads", 0)],
     "outcome_cache": [("locked_gets", 20)],
     "sparse_ranges": [("first_keys", 0)],
-    "read_ahead": [("wide_scans", 0)],
-    "parallel_regions": [("wide_scans", 0)],
+    "read_ahead": [("wide_scans", 2)],
+    "parallel_regions": [("wide_scans", 2)],
     "read_cache": [("orders", 2)],
-    "prefetched_keys": [("orders", 2)],
+    "prefetched_keys": [("changes", 2)],
     "lists": [("feeds", 0)],
     "read_leases": [("inserts", 0)],
 }

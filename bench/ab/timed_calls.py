@@ -180,6 +180,17 @@ def _inserts(db: flaredb.Database, rng: Random) -> Call:
     return lambda: items.insert(Item(next(numbers), rng.randrange(100)))
 
 
+def _changes(db: flaredb.Database, rng: Random) -> Call:
+    items = db.table("item", Item, key="item", indexes={"price": "price"})
+    items.put_many(Item(number, 1) for number in range(READ_ROWS))
+
+    def raise_price(number: int, txn: flaredb.Transaction) -> None:
+        table = items.within(txn)
+        table.put(Item(number, table.get(number, Item(number, 0)).price + 1))
+
+    return lambda: db.run_transaction(partial(raise_price, rng.randrange(READ_ROWS)))
+
+
 def _feeds(db: flaredb.Database, rng: Random) -> Call:
     items = db.table("item", Item, key="item", indexes={"price": "price"})
     items.put_many(Item(number, number % 20) for number in range(400))
@@ -190,7 +201,7 @@ _WIDE, _NARROW = _bounds(KEYS, 4), _bounds(ACCOUNTS, 4)
 _any_transfers, _contended = partial(_transfers, KEYS), partial(_transfers, ACCOUNTS)
 LOADS = {
     "puts": Load("puts", _puts, 10),
-    "quiet_puts": Load("25 puts/s to one of 50 regions", partial(_paced_puts, 1), 1, _bounds(KEYS, 50)),
+    "quiet_puts": Load("25 puts/s to one of 1,000 regions", partial(_paced_puts, 1), 1, _bounds(KEYS, 1_000)),
     "slow_disk": Load("puts, the leader's syncs take 10 ms more", _puts, 5, sync_ms=[10]),
     "busy_puts": Load("puts, 64 tasks", _puts, 3, clients=64, are_tasks=True, rounds=100),
     "mixed": Load(
@@ -231,6 +242,7 @@ LOADS = {
     "first_keys": Load("scans past 5,000 deleted keys", _first_keys, 5),
     "wide_scans": Load("scans of 16,000 rows in 16 regions", _scans, 1, _bounds(SCANNED_ROWS, 16)),
     "orders": Load("order entry", _orders, 4),
+    "changes": Load("transactions that get and put one record", _changes, 10),
     "feeds": Load("feeds of 20 records from 5 prefixes", _feeds, 15),
     "inserts": Load(
         "inserts into a table of 3 regions", _inserts, 10, [pack(("table", "item", part)) for part in ("index", "row")]
