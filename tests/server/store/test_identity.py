@@ -8,14 +8,19 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flaredb.engine.base import CF_META
 from flaredb.engine.memory import MemoryEngine
 from flaredb.model.cluster import StoreMeta
 from flaredb.model.ids import StoreId
+from flaredb.model.keys import address_key
 from flaredb.rpc.pd import PdClientTimes, PdStoreDuplicate, PdUnavailable
+from flaredb.server.settings.settings import StoreSettings
 from flaredb.server.store import node as node_module
 from flaredb.server.store.node import StoreNode
 from flaredb.server.store.store_addresses import StoreAddresses
 from flaredb.store.pd_link.generation import Generation
+from flaredb.wire.pb import metapb_pb2
+from flaredb.wire.records import dump_record
 from tests.pd.helpers import store
 from tests.server.fake_pd import FakePd, eventually
 from tests.server.pd_rig import running_pd
@@ -128,6 +133,44 @@ async def test_addresses_outlive_the_process_while_pd_is_away() -> None:
     assert await StoreAddresses(no_answer, engine=engine).resolve(StoreId(2)) == "10.0.9.9:20170"
     with pytest.raises(PdUnavailable):
         await addresses.resolve(StoreId(4))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_pd_away", [False, True])
+@pytest.mark.parametrize(("own", "dialled"), [("original:20170", "10.0.0.9:20170"), ("copy:20170", "10.0.0.9:0")])
+async def test_a_copy_of_a_cluster_does_not_dial_the_original(
+    own: str, dialled: str, is_pd_away: bool, tmp_path: Path, pd: FakePd
+) -> None:
+    """A store of the original that had just started took the copy's log, and later served its rows."""
+
+    def settings_at(address: str) -> StoreSettings:
+        return settings_for(tmp_path, pd, **{"advertise-peer-addr": address})
+
+    pd.stores[9] = metapb_pb2.Store(id=9, peer_address="10.0.0.9:20170")
+    async with serving(settings_at("original:20170")) as node:
+        assert await node.links.resolve(9) == "10.0.0.9:20170"
+    pd.stores[9] = metapb_pb2.Store(id=9, peer_address="10.0.0.9:0")
+    if is_pd_away:
+        await pd.stop()
+    for _ in range(2):
+        async with serving(settings_at(own)) as node:
+            assert await node.links.resolve(9) == dialled
+
+
+async def test_addresses_that_were_saved_without_the_own_one_wait_for_their_stores() -> None:
+    """As 0.11 has saved them."""
+
+    async def no_answer(_store_id: StoreId) -> StoreMeta:
+        raise PdUnavailable("away")
+
+    batch = (engine := MemoryEngine()).batch()
+    batch.put(CF_META, address_key(StoreId(2)), dump_record("10.0.0.2:20170"))
+    engine.write(batch)
+    addresses = StoreAddresses(no_answer, engine=engine)
+    addresses.note_own(StoreId(1), "10.0.0.1:20170")
+    assert await addresses.resolve(StoreId(2)) == "10.0.0.2:0"
+    addresses.heard(StoreId(2), "10.0.0.2:20170")
+    assert await addresses.resolve(StoreId(2)) == "10.0.0.2:20170"
 
 
 async def test_an_address_outlives_a_move_of_pd() -> None:

@@ -44,6 +44,17 @@ class StoreAddresses:
             for key, value in engine.scan(CF_META, ADDRESSES_START, ADDRESSES_END):
                 self._known[decode_address_key(key)] = _Known(load_record(value, str), float("-inf"))
 
+    def note_own(self, store_id: StoreId, address: str) -> None:
+        """Take this store's address. If that is new, the saved ones get port 0 until PD or their stores tell them.
+
+        This may be a copy of a whole cluster, and a store of the original would accept its Raft log.
+        """
+        own = self._known.get(store_id)
+        if own is None or own.address != address:
+            for other, known in list(self._known.items()):
+                self._learn(other, without_port(known.address), float("-inf"))
+            self._learn(store_id, address, float("-inf"))  # last, in case of a crash
+
     async def resolve(self, store_id: StoreId) -> str:
         """Return host:port for Raft messages to ``store_id``; the last known one if PD tells none.
 
