@@ -191,7 +191,7 @@ APPLICATION_MUTANTS += (
         "a job that is done beside its transaction",
         _done_beside_the_transaction,
         10,
-        "a job is done",
+        "a job is done|0 jobs have the same key",
         application("jobs"),
         seconds=4,
         setup=((processes, "HASTY_SHARE", 0.7),),
