@@ -21,7 +21,7 @@ from flaredb.model.region import PeerRole
 from flaredb.pd_member.membership import MEMBERS_MAX
 from flaredb.pd_member.start import REGION_ID
 from flaredb.rpc import channels
-from flaredb.rpc.pd import PdClient, PdClientTimes
+from flaredb.rpc.pd import PdClient, PdClientTimes, PdUnavailable
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.server.pd import backup_worker, service
 from flaredb.server.pd.node import PdNode
@@ -184,6 +184,22 @@ async def test_a_copy_of_a_running_member_is_recognised_later(members: Members) 
             await node._members._generation.renew()
     for node in members.nodes.values():
         await until(lambda node=node: all(generation_of(other, node) > 1 for other in members.nodes.values()))  # type: ignore[misc]
+
+
+async def test_a_copy_of_two_members_does_not_dial_the_third_of_the_original(members: Members, tmp_path: Path) -> None:
+    """That followed the copy's leader, and so did the original's stores and clients."""
+    third = members.nodes["pd3"].loop.member.me.id
+    await asyncio.gather(*map(members.lose, list(members.nodes.values())))
+    members._ports.clear()
+    members.choose_ports("pd1", "pd2")
+    for name in members._ports:
+        members.nodes[name] = members.make(name, shutil.copytree(tmp_path / name, tmp_path / f"{name}.copy"))
+    await asyncio.gather(*(node.start() for node in members.nodes.values()))
+    urls = {(f"http://{node.address}",) for node in members.nodes.values()}
+    for node in members.nodes.values():
+        await until(lambda node=node: urls <= {record.client_urls for record in node.loop.member.members()})
+        with pytest.raises(PdUnavailable, match="is not known"):
+            await node.loop.links._resolve(third)
 
 
 async def test_members_move_one_by_one_and_all_at_once(members: Members, tmp_path: Path) -> None:
