@@ -121,13 +121,15 @@ async def test_transactions_that_run_elsewhere_hold_further_ones_back_until_they
     assert (rig.passed, rig.refused) == ([2, 1], [])
 
 
-async def test_running_transactions_hold_nothing_back_until_one_is_lost():
+async def test_running_transactions_hold_nothing_back_until_several_are_lost():
     rig = Rig(has_lost_a_call=False)
     rig.work.note_progress(rig, Progress(running=1_000))
     rig.take(begun=range(BURST), new=[900], is_single=False)
     assert rig.work._window() > 0
     rig.work._pace.delay_ms = 32
     rig.work.note_progress(rig, Progress(running=1_000, lost=1))
+    assert rig.work._window() > 0
+    rig.work.note_progress(rig, Progress(running=1_000, lost=10))
     assert rig.work._window() == 0
     rig.work.close(rig, 0)
 
