@@ -187,7 +187,7 @@ async def test_a_copy_of_a_running_member_is_recognised_later(members: Members) 
 
 
 async def test_a_copy_of_two_members_does_not_dial_the_third_of_the_original(members: Members, tmp_path: Path) -> None:
-    """That followed the copy's leader, and so did the original's stores and clients."""
+    """That member would follow the copy's leader, and so would the original's stores and clients."""
     third = members.nodes["pd3"].loop.member.me.id
     await asyncio.gather(*map(members.lose, list(members.nodes.values())))
     members._ports.clear()

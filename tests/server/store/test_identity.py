@@ -141,7 +141,7 @@ async def test_addresses_outlive_the_process_while_pd_is_away() -> None:
 async def test_a_copy_of_a_cluster_does_not_dial_the_original(
     own: str, dialled: str, is_pd_away: bool, tmp_path: Path, pd: FakePd
 ) -> None:
-    """A store of the original that had just started took the copy's log, and later served its rows."""
+    """A store of the original that has just started would take the copy's log, and later serve its rows."""
 
     def settings_at(address: str) -> StoreSettings:
         return settings_for(tmp_path, pd, **{"advertise-peer-addr": address})
