@@ -101,18 +101,21 @@ def beside():
         db.put(b"beside", b"1")
         pause.wait(0.01)
 
+def read_until_the_alarm():  # in the try itself, CPython leaves the loop's backward jump without a handler
+    while signal.getitimer(signal.ITIMER_REAL)[0]:
+        assert db.get(b"interrupted/1") == b"1"
+
 db = flaredb.connect(sys.argv[1], timeout=60)
 rows = {b"interrupted/%d" % number: b"%d" % number for number in range(3)}
 db.put_many(rows)
 done, pause, chance = False, threading.Event(), random.Random(1)
-other = threading.Thread(target=beside)
+other = threading.Thread(target=beside, daemon=True)
 other.start()
 signal.signal(signal.SIGALRM, ring)
 for _ in range(150):
     try:
         signal.setitimer(signal.ITIMER_REAL, chance.uniform(0.00001, 0.001))
-        while signal.getitimer(signal.ITIMER_REAL)[0]:
-            assert db.get(b"interrupted/1") == b"1"
+        read_until_the_alarm()
         pause.wait(5)  # the signal is on its way
         print("lost")
     except Alarm:
