@@ -18,6 +18,10 @@ class EagerChoice(ReplicaChoice):
     def _has_room(self, _route: Route, _follower: Route, /) -> bool:
         return True
 
+    def is_worth_a_timestamp(self, route: Route) -> bool:
+        """See ReplicaChoice."""
+        return bool(self.helpers(route))
+
     def choose(self, _route: Route, helpers: list[Route], rng: Random, /) -> Route | None:
         """See ReplicaChoice."""
         return rng.choice([None, *helpers])

@@ -34,8 +34,11 @@ class Client:
             self.choice.followers[store_id].note(took_ms / 1_000)
 
     def shares(self):
-        rng, helpers = Random(1), self.choice.helpers(ROUTE)
-        chosen = Counter((self.choice.choose(ROUTE, helpers, rng) or ROUTE).store_id for _ in range(3_000))
+        rng, helpers, chosen, began_s = Random(1), self.choice.helpers(ROUTE), Counter(), self.now_s
+        for _ in range(3_000):
+            self.now_s += 1
+            chosen[(self.choice.choose(ROUTE, helpers, rng) or ROUTE).store_id] += 1
+        self.now_s = began_s
         return pytest.approx([chosen[store_id] / 3_000 for store_id in (1, 2, 3)], abs=0.03)
 
 
@@ -88,6 +91,20 @@ def test_slower_followers_get_less_unless_they_have_shortened_the_queue():
     client.read(1, seconds=3)
     client.read(4)
     assert client.shares() == [1, 0, 0], "that was another load"
+
+
+@pytest.mark.parametrize(("timestamp_ms", "share"), [(0.3, 1), (2, 1 / 2), (20, 1 / 20)])
+def test_reads_of_several_keys_take_only_as_many_timestamps_as_cost_a_tenth_of_their_time(timestamp_ms, share):
+    client, taken = Client(), 0
+    client.read(10, seconds=5)
+    for store_id in 2, 3:
+        client.follow(store_id, 10)
+    for _ in range(8):
+        client.choice.note_timestamp(client.now_s - timestamp_ms / 1_000)
+    for _ in range(1_000):
+        client.read(10, seconds=0)
+        taken += client.choice.is_worth_a_timestamp(ROUTE)
+    assert taken / 1_000 == pytest.approx(share, abs=0.02)
 
 
 def test_a_store_with_a_queue_of_its_own_gets_nothing_until_it_leads_no_more():

@@ -43,6 +43,12 @@ RISE_MAX = 1.05
 MEMORY_S = 30
 """A leader's shortest time counts for this long, or up to twice as long."""
 
+QUICK_S = 0.001
+"""A timestamp that takes no longer is not suspected of being chance."""
+
+GOLDEN_RATIO = (5**0.5 - 1) / 2
+"""The fractional parts of its multiples are spread evenly between 0 and 1."""
+
 IDLE_MIN, IDLE_PERIOD_S = 0.05, 0.1
 """The least share of a core that the client's process is taken to have left, and how often that is measured."""
 
@@ -56,10 +62,24 @@ class LeaderTimes:
         self.mean_s = self.slow_mean_s = 0.0
         self.unshared_s = 0.0
         """Stands for the mean without followers: the highest, as far as they can explain the difference."""
+        self.lot = self._drawn_s = 0.0
+        """Between 0 and 1: the lower, the more a follower may cost. It stays for half the time of a read, so that one
+        which has taken a timestamp for a follower's sake usually gets there."""
+
+    @property
+    def spare_s(self) -> float:
+        """So much time may the use of followers add to an average read."""
+        return SLOWDOWN_MAX * self.unshared_s - self.mean_s
+
+    def draw(self, now_s: float) -> None:
+        """Draw the next lot if that is due."""
+        if abs(now_s - self._drawn_s) >= self.mean_s / 2:
+            self.lot, self._drawn_s = (self.lot + GOLDEN_RATIO) % 1, now_s
 
     def note(self, took_s: float, now_s: float) -> None:
         """Take the time of a read. A single long one, as behind a lock or for a new connection, counts little."""
         passed_s, self.last_s = abs(now_s - self.last_s), now_s
+        self.draw(now_s)
         if now_s >= self._renews_s:
             self._renews_s = now_s + MEMORY_S
             self.shortest_s, self._young_shortest_s = self._young_shortest_s, inf
@@ -108,6 +128,7 @@ class ReplicaChoice:
     def __init__(self, now_s: Callable[[], float], cpu_s: Callable[[], float] = float) -> None:
         self.now_s, self._cpu_s = now_s, cpu_s
         self._idle, self._idle_since = 1.0, (-inf, 0.0)
+        self._timestamp_s = 0.0
         self.leaders: defaultdict[StoreId, LeaderTimes] = defaultdict(LeaderTimes)
         self.followers: defaultdict[StoreId, FollowerTimes] = defaultdict(FollowerTimes)
 
@@ -118,6 +139,10 @@ class ReplicaChoice:
         if now_s >= since_s + IDLE_PERIOD_S:
             self._idle_since = now_s, (cpu_s := self._cpu_s())
             self._idle = min(max(1 - (cpu_s - cpu_before_s) / (now_s - since_s), IDLE_MIN), 1)
+
+    def note_timestamp(self, began_s: float) -> None:
+        """Note that PD has issued a timestamp. A single long wait, as for a new connection, counts little."""
+        self._timestamp_s = min(self.now_s() - began_s, WINDOW * max(self._timestamp_s, QUICK_S))
 
     def begin_probes(self, route: Route, now_ms: int) -> list[Route]:
         """Count a read of a region. Returns the routes to the followers that the caller should probe."""
@@ -151,10 +176,22 @@ class ReplicaChoice:
         is_outdated = 1_000 * (leader.last_s - other.last_s) > self.probe_ms
         return is_outdated or WINDOW * other.slow_mean_s <= leader.slow_mean_s
 
+    def is_worth_a_timestamp(self, route: Route) -> bool:
+        """Whether the next read of several keys should take one, without which only the leader can serve it.
+
+        It pays for that even if the leader is then chosen. So only as many take one as the spare time allows.
+        """
+        if not (helpers := self.helpers(route)):
+            return False
+        leader = self.leaders[route.store_id]
+        extra_s = sum(self.followers[each.store_id].mean_s - leader.mean_s for each in helpers) / (1 + len(helpers))
+        return leader.lot * (self._timestamp_s + extra_s) < leader.spare_s
+
     def choose(self, route: Route, helpers: list[Route], rng: Random, /) -> Route | None:
         """One of the helpers, or None for the leader. Each gets an equal share, unless that would cost too much."""
         if not (at := int(rng.random() * (1 + len(helpers)))):
             return None
         leader, helper = self.leaders[route.store_id], helpers[at - 1]
-        extra_s = self.followers[helper.store_id].mean_s - leader.mean_s
-        return helper if rng.random() * extra_s < SLOWDOWN_MAX * leader.unshared_s - leader.mean_s else None
+        is_worth_it = leader.lot * (self.followers[helper.store_id].mean_s - leader.mean_s) < leader.spare_s
+        leader.draw(self.now_s())
+        return helper if is_worth_it else None
