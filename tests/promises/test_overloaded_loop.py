@@ -120,6 +120,16 @@ def test_many_light_transactions_are_served_beside_a_few_heavy_ones_that_fail():
         assert_served(ended)
 
 
+@pytest.mark.parametrize(("lights_per_s", "cancels"), [(30, False), (100, False), (30, True)])
+def test_heavy_transactions_keep_their_goodput_beside_more_light_ones_with_another_limit(lights_per_s, cancels):
+    with Overload(1, Costs()) as rig:
+        heavy = rig.offer(orders(rig, reads=20, compute_ms=4), 25, 32, 4, cancels)
+        lights = rig.offer(orders(rig, reads=1), lights_per_s, 32, 10)
+        rig.wait(32)
+        assert rig.goodput(heavy, 16) >= 0.75 * 12.5
+        assert_served(lights)
+
+
 def test_short_transactions_keep_no_time_for_what_long_ones_with_another_limit_need():
     async def needs_ms(db):
         core = txn_core(db._client._core)

@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from collections import Counter
 from itertools import pairwise
 from typing import Any, Protocol
 
@@ -9,7 +10,7 @@ from flaredb.client.core.retry import OWN_OVERLOAD
 from flaredb.client.core.strain import FEW
 from flaredb.client.core.tickets import Ticket
 from flaredb.client.runtime.plan_driver import PlanDriver, PlanRun
-from flaredb.client.txn.loop_history import LoopHistory, is_lost_later
+from flaredb.client.txn.loop_history import LoopHistory, Sort, is_lost_later
 from flaredb.model.outcomes import BEHIND_MS, Cause, Refusal
 from flaredb.model.overload import BURST_MS, GROWTH, MEMORY_MS, RELAPSE_MS, ROUND_MS_MAX, SHRINKAGE, Waiter, WaitQueue
 from flaredb.rpc.kv import KvLinks
@@ -71,8 +72,12 @@ class LoopLimit:
         self._singles: WaitQueue[Held] = WaitQueue()
         self._transactions: WaitQueue[Held] = WaitQueue()
         self._waiters: dict[Held, tuple[WaitQueue[Held], Waiter[Held]]] = {}
-        self._admitted = self._singles_admitted = self._opened = 0
-        """The calls that have begun since the last tick, those of one request, and the program's transactions."""
+        self._held: set[Sort] | None = set()
+        """The sorts of transactions that wait for the window. None: all calls do."""
+        self._admitted = self._singles_admitted = self._passed = 0
+        """The calls that have begun since the last tick, those of one request, and others that did not have to wait."""
+        self._opened = Counter[Sort]()
+        """The program's transactions among them."""
         self._singles_min = self._transactions_min = 0.0
         """So many may begin in this tick."""
         self._ticked_ms = self._timed_due_ms = self._needed_ms = 0
@@ -94,12 +99,15 @@ class LoopLimit:
     def send(self, request: Held) -> None:
         """Send a request once the window has room for it."""
         queue = self._singles if request.is_single else self._transactions
-        if not queue and (self.is_at_rest or self._room(queue) >= 1):
+        if not self._holds(request) or (not queue and self._room(queue) >= 1):
             self._admit(request)
         else:
             now_ms = self._now_ms()
             self._waiters[request] = queue, queue.join(request, now_ms, *request.times_ms(now_ms))
             self._links.keep_sweeping()
+
+    def _holds(self, request: Begun) -> bool:
+        return self._held is None or request.ticket.need in self._held
 
     def tick(self, lag_ms: int) -> None:
         """Follow the loop, whose timer is so late. Call it with each sweep of the links.
@@ -118,8 +126,8 @@ class LoopLimit:
         self._transactions_min = of_singles / STEPS_PER_TRANSACTION
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
-        transactions = self._admitted - self._singles_admitted - len(self._transactions.take_refused())
-        has_collapsed = self._history.has_collapsed(lost, self._admitted, self._opened, passed_ms)
+        transactions = self._admitted - self._singles_admitted - self._passed - len(self._transactions.take_refused())
+        has_collapsed = self._note_collapse(lost, own, passed_ms)
         self._idle = self._count_idle() if has_collapsed or not self.is_at_rest else 0
         load = None if driver.steps is None else max(self._in_progress(), self._singles_admitted)
         self._history.note_load(load, now_ms)
@@ -135,9 +143,23 @@ class LoopLimit:
             asyncio.get_running_loop().call_soon(self._fill, passed_ms)
             self._links.keep_sweeping()
         elif now_ms >= self._needed_ms + MEMORY_MS:
-            self._window = math.inf
+            self._window, self._held = math.inf, set()
         driver.steps = [] if lag_ms >= BEHIND_MS or self._lag_ms >= 1 or not self.is_at_rest else None
-        self._admitted = self._singles_admitted = self._opened = 0
+        self._admitted = self._singles_admitted = self._passed = 0
+        self._opened.clear()
+
+    def _note_collapse(self, lost: list[Ticket | None], own: list[tuple[int, PlanRun]], passed_ms: int) -> bool:
+        """True if calls have collapsed. The window then holds the sorts that are lost, or all if other calls are."""
+        spent_ms = Counter[Sort]()
+        for took_ms, run in own:
+            if run.ticket is not None and not run.ticket.is_single:
+                spent_ms[run.ticket.need] += took_ms
+        sorts = self._history.collapsed_sorts(lost, self._opened, spent_ms, passed_ms)
+        have_all = self._history.has_collapsed(lost, self._admitted, self._opened.total(), passed_ms)
+        if lost and self._lag_ms >= BEHIND_MS and self._held is not None:
+            losers = [each.need for each in lost if each and not each.is_single] if have_all else sorts
+            self._held = None if have_all and len(losers) < len(lost) else self._held.union(losers)
+        return have_all or bool(sorts)
 
     def _note_losses(self, lost: list[Ticket | None], steps: int, has_collapsed: bool) -> None:
         """Shrink the window, at most by half. A call that is lost at its first request counts as its part of a call."""
@@ -184,11 +206,13 @@ class LoopLimit:
             ticket.sent_ms, ticket.is_tracked = self._now_ms(), self._driver.steps is not None
             self._admitted += 1
             self._singles_admitted += request.is_single
-            self._opened += not ticket.is_single
+            self._passed += not (request.is_single or self._holds(request))
+            if not ticket.is_single:
+                self._opened[ticket.need] += 1
             if request.is_single and self._singles_admitted == TIMED_SINGLE:
                 self._timed_due_ms = request.due_ms
             elif self._singles_admitted > TIMED_SINGLE and ticket.sent_ms >= self._timed_due_ms:
-                self._window = min(self._window, self._singles_admitted)
+                self._window, self._held = min(self._window, self._singles_admitted), None
         if self._driver.steps is not None:
             self._driver.steps.append((self._now_ms(), request.run))
 
@@ -209,5 +233,5 @@ class LoopLimit:
 
     def close(self) -> None:
         """Refuse all that wait. Those that come later need not."""
-        self._window = math.inf
+        self._window, self._held = math.inf, set()
         self._refuse(self.waiting(), have_left=True)
