@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import json
+import re
 import shutil
 import weakref
 from collections.abc import AsyncIterator
@@ -17,6 +18,7 @@ import pytest
 from flaredb.client.runtime.driver import PD_TIMES
 from flaredb.local.ports import PortPicker
 from flaredb.model.cluster import RegionHeartbeat
+from flaredb.model.errors import ConfigError
 from flaredb.model.region import PeerRole
 from flaredb.pd_member.membership import MEMBERS_MAX
 from flaredb.pd_member.start import REGION_ID
@@ -200,6 +202,29 @@ async def test_a_copy_of_two_members_does_not_dial_the_third_of_the_original(mem
         await until(lambda node=node: urls <= {record.client_urls for record in node.loop.member.members()})
         with pytest.raises(PdUnavailable, match="is not known"):
             await node.loop.links._resolve(third)
+
+
+async def test_a_member_moves_to_a_new_peer_url_only_with_a_list_of_the_members(
+    members: Members, tmp_path: Path
+) -> None:
+    """Otherwise copies that are started while the originals are down would take the original cluster over."""
+    await until(lambda: all(at.site for node in members.nodes.values() for at in node.loop.member.members()))
+    await asyncio.gather(*map(members.lose, list(members.nodes.values())))
+    members.choose_ports("pd1")
+    members._initial = ""
+    copy = members.make("pd1", shutil.copytree(tmp_path / "pd1", tmp_path / "copy"))
+    try:
+        with pytest.raises(ConfigError, match="may be a copy") as refusal:
+            await asyncio.wait_for(copy.start(), HANG_S)
+    finally:
+        await copy.stop()
+    for name in "pd2", "pd3":  # at its former URL, a member needs no list
+        members.nodes[name] = members.make(name, (tmp_path / name).rename(tmp_path / f"{name}.moved"))
+    members._initial = re.search(r"--initial-cluster (\S+);", str(refusal.value))[1]
+    members.nodes["pd1"] = members.make("pd1", tmp_path / "copy")
+    await asyncio.gather(*(node.start() for node in members.nodes.values()))
+    url = members.nodes["pd1"].loop.member.me.peer_url
+    await until(lambda: url in {at.peer_url for at in members.nodes["pd2"].loop.member.members()})
 
 
 async def test_members_move_one_by_one_and_all_at_once(members: Members, tmp_path: Path) -> None:
