@@ -161,6 +161,14 @@ def test_a_flood_of_single_calls_cannot_make_each_tick_longer_than_the_last():
         assert rig.goodput(ended, 3) >= 0.8 * GETS_PER_S
 
 
+def test_a_flood_of_cancelled_calls_is_noticed_although_each_tick_begins_more_than_the_last_has_lost():
+    with Overload(1, Costs(), patches=SENDS_COST_TIME) as rig:
+        rig.clients[0].costs = SLOW_CLIENT
+        ended = rig.offer(rig.get, 2 * GETS_PER_S, 12, 0.3, cancels=True)
+        rig.wait(12)
+        assert rig.goodput(ended, 3) >= 0.8 * GETS_PER_S
+
+
 @pytest.mark.parametrize("cancels", [False, True])
 def test_workers_that_fit_and_their_light_neighbours_are_served_again_after_a_burst(cancels):
     with Overload(1, Costs()) as rig:

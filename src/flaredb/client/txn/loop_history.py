@@ -47,15 +47,17 @@ class LoopHistory:
     def __init__(self) -> None:
         self._excess = self._excess_transactions = 0.0
         """How many more than COLLAPSED have lately been lost."""
+        self._calls = 0
+        """Those of the last tick, to which the losses belong. In a flood, each tick can have far more than the last."""
         self._sorts: dict[Sort, tuple[float, float]] = {}
-        """The same for each sort, and how much more than WEIGHTY it has lately taken, in milliseconds."""
+        """For each sort its excess, and how much more than WEIGHTY it has lately taken, in milliseconds."""
         self._loads = deque[tuple[int, float]](maxlen=LOADS_MAX)
         """Since the loop fell behind: the time of each tick, and a moving average of the requests in progress."""
 
     def has_collapsed(self, lost: list[Ticket | None], calls: int, transactions: int, passed_ms: int) -> bool:
         """Note a tick in which so many calls have begun, and so many transactions among them."""
         kept, later = _kept(passed_ms), sum(map(is_lost_later, lost))
-        self._excess = kept * self._excess + len(lost) - COLLAPSED * calls
+        self._excess, self._calls = kept * self._excess + len(lost) - COLLAPSED * self._calls, calls
         self._excess_transactions = kept * self._excess_transactions + later - COLLAPSED * transactions
         return max(self._excess, self._excess_transactions) > 1
 
