@@ -130,6 +130,22 @@ def test_heavy_transactions_keep_their_goodput_beside_more_light_ones_with_anoth
         assert_served(lights)
 
 
+@pytest.mark.parametrize("pools", [(30,), (20, 40, 80)])
+def test_requests_are_served_again_after_a_burst_beside_workers_with_other_limits(pools):
+    with Overload(1, Costs()) as rig:
+        work = orders(rig, reads=4, compute_ms=5)
+        workers = [rig.repeat(work, 60 // len(pools), 25, limit_s) for limit_s in pools]
+        requests = rig.offer(work, 15, 25, 3)
+        rig.wait(4)
+        burst = rig.offer(work, 3_000, 0.1, 3)
+        rig.wait(11)
+        assert len(failures(burst)) > 20
+        requests.clear()
+        rig.wait(10)
+        for ended in requests, *workers:
+            assert_served(ended)
+
+
 def test_short_transactions_keep_no_time_for_what_long_ones_with_another_limit_need():
     async def needs_ms(db):
         core = txn_core(db._client._core)

@@ -51,6 +51,7 @@ class LoopHistory:
         """Those of the last tick, to which the losses belong. In a flood, each tick can have far more than the last."""
         self._sorts: dict[Sort, tuple[float, float]] = {}
         """For each sort its excess, and how much more than WEIGHTY it has lately taken, in milliseconds."""
+        self._crowding_ms = 0.0
         self._loads = deque[tuple[int, float]](maxlen=LOADS_MAX)
         """Since the loop fell behind: the time of each tick, and a moving average of the requests in progress."""
 
@@ -71,6 +72,11 @@ class LoopHistory:
             excess = kept * excess + losses[sort] - COLLAPSED * opened[sort]
             self._sorts[sort] = excess, kept * excess_ms + spent_ms[sort] - WEIGHTY * passed_ms
         return {sort for sort, (excess, excess_ms) in self._sorts.items() if excess > 1 and excess_ms > 0}
+
+    def is_crowded(self, passing_ms: int, passed_ms: int) -> bool:
+        """True if calls that pass the window take half of a late loop. They would starve those that wait for it."""
+        self._crowding_ms = _kept(passed_ms) * self._crowding_ms + passing_ms - passed_ms / 2
+        return self._crowding_ms > 0
 
     def note_load(self, requests: int | None, now_ms: int) -> None:
         """Note the requests in progress. None: the loop keeps up."""

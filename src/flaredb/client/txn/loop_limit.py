@@ -127,7 +127,7 @@ class LoopLimit:
         self._lag_ms += (lag_ms * (2 * own_ms >= passed_ms) - self._lag_ms) / FEW
         singles = self._singles_admitted - len(self._singles.take_refused())
         transactions = self._admitted - self._singles_admitted - self._passed - len(self._transactions.take_refused())
-        has_collapsed = self._note_collapse(lost, own, passed_ms)
+        has_collapsed = self._note_collapse(lost, own, passed_ms, lag_ms >= BEHIND_MS)
         self._idle = self._count_idle() if has_collapsed or not self.is_at_rest else 0
         load = None if driver.steps is None else max(self._in_progress(), self._singles_admitted)
         self._history.note_load(load, now_ms)
@@ -148,7 +148,9 @@ class LoopLimit:
         self._admitted = self._singles_admitted = self._passed = 0
         self._opened.clear()
 
-    def _note_collapse(self, lost: list[Ticket | None], own: list[tuple[int, PlanRun]], passed_ms: int) -> bool:
+    def _note_collapse(
+        self, lost: list[Ticket | None], own: list[tuple[int, PlanRun]], passed_ms: int, is_late: bool
+    ) -> bool:
         """True if calls have collapsed. The window then holds the sorts that are lost, or all if other calls are."""
         spent_ms = Counter[Sort]()
         for took_ms, run in own:
@@ -159,6 +161,9 @@ class LoopLimit:
         if lost and self._lag_ms >= BEHIND_MS and self._held is not None:
             losers = [each.need for each in lost if each and not each.is_single] if have_all else sorts
             self._held = None if have_all and len(losers) < len(lost) else self._held.union(losers)
+        passing_ms = sum(took_ms for took_ms, _ in own) - sum(spent_ms[sort] for sort in self._held or ())
+        if self._history.is_crowded(passing_ms * bool(is_late and self._held), passed_ms) and self._held:
+            self._held = None
         return have_all or bool(sorts)
 
     def _note_losses(self, lost: list[Ticket | None], steps: int, has_collapsed: bool) -> None:
