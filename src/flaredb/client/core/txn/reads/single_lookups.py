@@ -89,11 +89,15 @@ class _Read:
         """Of the next request. After the first, it is the limit."""
         self._issued_ts = 0
         self._values: dict[bytes, Any] = {}
+        self._drawn_store = 0
+        """The lookup has drawn its lot for the followers of this store already."""
         self._is_refused = False
         self.size_bytes = 0
 
     def run(self, lookup: IndexLookup) -> Plan[PairsAnswer | None]:
         if self._spans_regions:
+            if self._core.replica_reads and (route := self._core.cache.find(lookup.low, self._core.now_ms())):
+                self._drawn_store = route.store_id
             divided, answers = yield from index_lookups.fetch_across(lookup, self._look_up_all, self._deadline)
         else:
             divided, answers = lookup, [(lookup, (yield from self._look_up_first(lookup, lookup.bounds())))]
@@ -190,7 +194,7 @@ class _Read:
         while at < len(keys):
             route = core.cache.find(keys[at], now_ms)
             route = route or (yield from core.locate(keys[at], self._deadline.ms, History(now_ms)))
-            self._is_refused |= is_for_followers(core, keys[at])
+            self._is_refused |= route.store_id != self._drawn_store and is_for_followers(core, keys[at])
             end = _end_in(keys, route.region)
             by_region.append(keys[at:end])
             by_store[route.store_id] += by_region[-1]
