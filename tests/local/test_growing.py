@@ -6,16 +6,20 @@ import random
 import shutil
 import subprocess
 import sys
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import flaredb
+from flaredb.client.directory import layout
 from flaredb.client.directory.use import Directory
 from flaredb.errors import ConfigError
 from flaredb.local.growing import commands_of, grow
 from flaredb.local.ports import is_free
 from flaredb.local.waiting import wait_until
 from flaredb.server.settings.toml_file import read_toml
+from flaredb.server.store.pd_members import members_in
 from flaredb.status.pd_http import Pd
 from tests.cli.rig import run
 from tests.local.directories import running, servers_of
@@ -111,3 +115,16 @@ def test_its_store_becomes_several_and_a_machine_is_added_without_a_member_of_pd
     assert run("grow", str(shop), "--add", hosts[4], "--with-pd").code == 0
     monkeypatch.chdir(shop / f"node-{hosts[4]}")
     assert [command.arguments[0] for command in commands_of(["."], {}, 2)] == ["pd", "server", "server"]
+
+
+@pytest.mark.parametrize("has_data", [False, True])
+def test_only_a_new_store_learns_the_members_of_its_directory(tmp_path, monkeypatch, has_data):
+    """The store of a copied node would register with the original's PD."""
+    cluster = ("127.0.0.1:41010", "127.0.0.1:41020")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(layout, "read_marker", lambda _path: SimpleNamespace(cluster=cluster))
+    Path("store.toml").write_text('[storage]\ndata-dir = "store"\n[pd]\nendpoints = ["127.0.0.1:41510"]\n')
+    if has_data:
+        Path("store/db").mkdir(parents=True)
+    commands_of(["."], {}, 0)
+    assert members_in(Path("store")) == (() if has_data else cluster)

@@ -32,7 +32,7 @@ from flaredb.server.listening import bind
 from flaredb.server.settings.memory import budget_of_each
 from flaredb.server.settings.settings import PROCESSES_MAX, load_store_settings
 from flaredb.server.settings.toml_file import dump_toml, merge, read_toml
-from flaredb.server.store.pd_members import members_in, share_members
+from flaredb.server.store.pd_members import share_members
 from flaredb.status.pd_http import Pd
 from flaredb.status.store_pages import is_loopback
 from flaredb.wire.admin import CheckFiles
@@ -255,9 +255,10 @@ def commands_of(nodes: Sequence[str], labels: dict[str, str], processes: int | s
         server = ["server", "--config", str(node / STORE_CONFIG), *located]
         count = store_processes.count_of(settings, len(nodes))
         data_dir, endpoints = settings.storage.data_dir, settings.pd_addresses
+        is_new = not any(Path(data_dir).glob("*"))
         single = Command([*server, "--processes=0"], data_dir)
         commands += store_processes.prepare(settings, count, server) if count else [single]
-        if not members_in(Path(data_dir), endpoints):  # as on a machine that replaces a lost one
+        if is_new:  # as on a machine that replaces a lost one; a copy with other endpoints must not learn them
             share_members(Path(data_dir), endpoints, cluster)
     return commands
 
