@@ -309,7 +309,7 @@ class PdMember:
             return
         self._membership = Membership(self.me.id, self._engine, writer, self._rng, self.store.speed, self._zone_return)
         if has_moved := self._membership.has_moved(self.me):
-            self._membership.await_reports()
+            self._membership.await_reports(self.me)
         self._are_ids_sure = self._engine.get(CF_DEFAULT, IDS_SURE_KEY) is not None
         rows = ReplicatedRows(self._engine, writer.stage)
         clock = self.store.time.clock

@@ -98,12 +98,14 @@ class Membership:
         known = self._find(me.id)
         return known is None or me.is_elsewhere(known)
 
-    def await_reports(self) -> None:
-        """Send clients to no other member until it has told its URLs again."""
+    def await_reports(self, me: MemberRecord) -> None:
+        """Send clients to no other member until it has told its URLs again. After a move, nobody dials it either."""
+        has_new_url = (self._find(me.id) or me).peer_url != me.peer_url
         for record in read_members(self._engine):
             if record.id != self._own_id:
                 hidden = replace(
                     record,
+                    peer_url=without_port(record.peer_url) if has_new_url and record.name else record.peer_url,
                     client_urls=tuple(map(without_port, record.client_urls)),
                     raw_url=without_port(record.raw_url),
                     txn_url=without_port(record.txn_url),

@@ -21,13 +21,16 @@ from flaredb.model.cluster import RegionHeartbeat
 from flaredb.model.errors import ConfigError
 from flaredb.model.region import PeerRole
 from flaredb.pd_member.membership import MEMBERS_MAX
+from flaredb.pd_member.recovery import keep_one_member
 from flaredb.pd_member.start import REGION_ID
 from flaredb.rpc import channels
 from flaredb.rpc.pd import PdClient, PdClientTimes, PdUnavailable
 from flaredb.rpc.timestamps import Timestamps
 from flaredb.server.pd import backup_worker, service
-from flaredb.server.pd.node import PdNode
+from flaredb.server.pd.copies import _has_new_addresses, site_of
+from flaredb.server.pd.node import PdNode, open_engine
 from flaredb.status.pd_http import Pd
+from flaredb.wire.pd_members import MemberRecord
 from flaredb.wire.services import ETCD_CLUSTER_METHODS, PD_METHODS
 from tests.patience import HANG_S
 from tests.server.pd_rig import PdRig, pd_node, until
@@ -202,6 +205,8 @@ async def test_a_copy_of_two_members_does_not_dial_the_third_of_the_original(mem
         await until(lambda node=node: urls <= {record.client_urls for record in node.loop.member.members()})
         with pytest.raises(PdUnavailable, match="is not known"):
             await node.loop.links._resolve(third)
+        node.loop.links._initial = {}  # as after a restart without the list
+        assert (await node.loop.links._resolve(third)).endswith(":0")
 
 
 async def test_a_member_moves_to_a_new_peer_url_only_with_a_list_of_the_members(
@@ -220,11 +225,36 @@ async def test_a_member_moves_to_a_new_peer_url_only_with_a_list_of_the_members(
         await copy.stop()
     for name in "pd2", "pd3":  # at its former URL, a member needs no list
         members.nodes[name] = members.make(name, (tmp_path / name).rename(tmp_path / f"{name}.moved"))
-    members._initial = re.search(r"--initial-cluster (\S+);", str(refusal.value))[1]
+    members._initial = re.search(r"such as (\S+);", str(refusal.value))[1]
     members.nodes["pd1"] = members.make("pd1", tmp_path / "copy")
     await asyncio.gather(*(node.start() for node in members.nodes.values()))
     url = members.nodes["pd1"].loop.member.me.peer_url
     await until(lambda: url in {at.peer_url for at in members.nodes["pd2"].loop.member.members()})
+
+
+async def test_a_recovered_member_needs_no_list_at_a_new_peer_url(members: Members, tmp_path: Path) -> None:
+    await until(lambda: all(at.site for node in members.nodes.values() for at in node.loop.member.members()))
+    await asyncio.gather(*map(members.lose, list(members.nodes.values())))
+    with contextlib.closing(open_engine(str((tmp_path / "pd1").rename(tmp_path / "moved") / "pd"))) as engine:
+        keep_one_member(engine)
+    members.choose_ports("pd1")
+    members._initial = ""
+    node = members.nodes["pd1"] = members.make("pd1", tmp_path / "moved")
+    await node.start()
+    assert [at.name for at in node.loop.member.members()] == ["pd1"]
+
+
+def test_a_copy_at_the_path_of_the_original_has_another_site(tmp_path: Path) -> None:
+    (original := tmp_path / "pd").mkdir()
+    site = site_of(str(original))
+    shutil.copytree(original.rename(tmp_path / "kept"), original)
+    assert site_of(str(original)) != site
+
+
+def test_a_member_whose_default_peer_port_was_in_use_has_not_moved(tmp_path: Path) -> None:
+    former = MemberRecord(1, "pd1", "http://127.0.0.1:41723", ("http://127.0.0.1:41010",))
+    assert not _has_new_addresses(pd_node(tmp_path, "127.0.0.1:41010").settings, former)
+    assert _has_new_addresses(pd_node(tmp_path, "127.0.0.1:41020").settings, former)
 
 
 async def test_members_move_one_by_one_and_all_at_once(members: Members, tmp_path: Path) -> None:
